@@ -1,11 +1,12 @@
 import type { Logger } from 'pino'
-import { check, decode, encode, fields, type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import { fields, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { span } from '../../protocol/input/duration.ts'
 import { timeLimit, unlessAborted } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
+import { defineRpc, EMPTY, message } from '../network/rpc/define.ts'
 
 /** The RPC service that reports the host's clock. fleetd 0.3 and older lack it. */
-const SERVICE = 'wall-clock'
+const WALL_CLOCK = defineRpc('wall-clock', { request: EMPTY, response: message(fields.time, 16) })
 const MAX_ASKED = 4
 const REQUEST_TIMEOUT_MS = 4_000
 /** How long a ledger write waits for a comparison. */
@@ -52,7 +53,7 @@ export class FleetClock {
   constructor(private readonly init: FleetClockInit) {
     this.startedAt = init.monotonic()
     this.last = { at: this.startedAt, wall: init.wall(), offset: 0, isAgreed: false }
-    init.network.serve(SERVICE, () => encode(init.wall()))
+    WALL_CLOCK.serve(init.network, () => init.wall())
   }
 
   readonly now = (): Millis => {
@@ -102,10 +103,9 @@ export class FleetClock {
     const { network, monotonic } = this.init
     const asked = monotonic()
     try {
-      const reply = await network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
-      const time = check(fields.time, decode(reply, 16))
+      const time = await WALL_CLOCK.call(network, peer, undefined, timeLimit(REQUEST_TIMEOUT_MS))
       // A reply is stale if this process was paused before it could read it.
-      return time.success && monotonic() - asked < TOLERANCE_MS ? [time.data - monotonic()] : []
+      return monotonic() - asked < TOLERANCE_MS ? [time - monotonic()] : []
     } catch {
       return []
     }

@@ -1,17 +1,6 @@
-// Validation and rate limiting helpers for all kinds of messages from peers.
-import type * as z from 'zod'
 import { createTokenBucket, type TokenBucket } from '../../membership/index.ts'
-import { check, decode, FleetError, LIMITS, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
+import { type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
 import type { GossipVerdict } from '../network/index.ts'
-
-/** Creates a message parser that throws `corrupt` or `too-large`. Errors never quote the input, which may be secret. */
-export function messageParser(what: string, maxBytes: number = LIMITS.rpcMessage, maxValues?: number) {
-  return <T>(schema: z.ZodType<T>, bytes: Uint8Array): T => {
-    const parsed = check(schema, decode(bytes, maxBytes, maxValues))
-    if (!parsed.success) throw new FleetError('corrupt', `malformed ${what}`)
-    return parsed.data
-  }
-}
 
 /**
  * Maps an error to a gossip verdict. A malformed or badly signed message is rejected, which penalizes the sender. Other

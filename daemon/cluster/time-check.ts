@@ -1,11 +1,12 @@
 import type { Logger } from 'pino'
-import { check, decode, encode, fields, LIMITS, type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import { fields, LIMITS, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Network } from '../network/index.ts'
+import { defineRpc, EMPTY, message } from '../network/rpc/define.ts'
 
 /** The RPC service that reports this node's trusted time. fleetd 0.1 lacks this service. */
-const SERVICE = 'time'
+const TIME = defineRpc('time', { request: EMPTY, response: message(fields.time, 16) })
 /**
  * The trusted clock, which signed timestamps can advance, is corrected only if it is at least this far ahead of the
  * host's clock.
@@ -34,16 +35,15 @@ export interface TimeCheckInit {
  * function runs it on demand.
  */
 export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheckInit): () => Promise<void> {
-  network.serve(SERVICE, () => encode(latest()))
+  TIME.serve(network, () => latest())
 
   /** Returns an upper bound on how far a peer's trusted time is ahead of this host's clock, or NaN on failure. */
   const aheadMs = async (peer: NodeId): Promise<number> => {
     const asked = wall()
     try {
-      const reply = await network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
-      const time = check(fields.time, decode(reply, 16))
+      const time = await TIME.call(network, peer, undefined, timeLimit(REQUEST_TIMEOUT_MS))
       // Discard the measurement if the host's clock was set back during the request.
-      return time.success && wall() >= asked ? time.data - asked : Number.NaN
+      return wall() >= asked ? time - asked : Number.NaN
     } catch {
       return Number.NaN
     }

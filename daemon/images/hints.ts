@@ -1,10 +1,9 @@
-import { capabilitiesOf, type Digest, encode, fields, isReachable, type NodeId } from '../../protocol/index.ts'
+import { capabilitiesOf, type Digest, fields, isReachable, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import { messageParser } from '../cluster/incoming.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { defineRpc, EMPTY, message } from '../network/rpc/define.ts'
 
-const SERVICE = 'image-hint'
-const parse = messageParser('image hint', 128)
+const HINT = defineRpc('image-hint', { request: message(fields.digest, 128), response: EMPTY })
 const REQUEST_TIMEOUT_MS = 5_000
 /** How many announced images are remembered for each neighbour, and for this node itself. */
 const MAX_IMAGES = 32
@@ -44,10 +43,8 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
   const heard = new Map<NodeId, Map<Digest, number>>()
   const hasHinted = (peer: NodeId, image: Digest): boolean => (heard.get(peer)?.get(image) ?? 0) > now()
 
-  network.serve(SERVICE, (from, body) => {
-    const image = parse(fields.digest, body)
+  HINT.serve(network, (image, from) => {
     remember(remember(heard, from, heard.get(from) ?? new Map(), MAX_PEERS), image, now() + HINT_MS, MAX_IMAGES)
-    return new Uint8Array()
   })
 
   return {
@@ -61,7 +58,7 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
         if (member.whole.includes(image) || hasHinted(peer, image)) continue
         // Ignore failures. A neighbour that does not learn that this node has the image will dial a member whose health
         // report lists it.
-        network.request(peer, SERVICE, encode(image), { signal: timeLimit(REQUEST_TIMEOUT_MS) }).catch(() => undefined)
+        HINT.call(network, peer, image, timeLimit(REQUEST_TIMEOUT_MS)).catch(() => undefined)
       }
     },
     holders: image => [...heard.keys()].filter(peer => hasHinted(peer, image)),

@@ -2,14 +2,10 @@ import * as z from 'zod'
 import type { MemberSnapshot } from '../../membership/index.ts'
 import {
   capabilitiesOf,
-  check,
   type Digest,
-  decode,
-  encode,
   FleetError,
   fields,
   isReachable,
-  issueText,
   LIMITS,
   type NodeId,
   type SpareCopy,
@@ -18,10 +14,10 @@ import {
 } from '../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../base/time-limit.ts'
 import { type Network, needsRelay } from '../network/index.ts'
+import { defineRpc, message } from '../network/rpc/define.ts'
 import type { Holders } from './holders.ts'
 import type { ImageFetcher } from './types.ts'
 
-const SERVICE = 'spare-copy'
 /** How long to wait for a copy to finish before answering a request with the current progress. */
 const ANSWER_AFTER_MS = 500
 const REQUEST_TIMEOUT_MS = 3_000
@@ -34,6 +30,10 @@ const MAX_CANDIDATES = 3
 
 const answerSchema = z.object({ done: fields.counter, total: fields.counter, isWhole: z.boolean() })
 type Answer = z.infer<typeof answerSchema>
+const SPARE_COPY = defineRpc('spare-copy', {
+  request: message(fields.digest, LIMITS.record),
+  response: message(answerSchema, LIMITS.record),
+})
 
 /**
  * Copies an image to a second member before a rollout, so that the rollout survives the loss of the only holder. Unlike
@@ -68,12 +68,11 @@ export interface SpareCopiesInit {
 export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
   const { network } = init
   const holder = createHolder(init)
-  network.serve(SERVICE, async (from, body) => encode(await holder.answer(from, parse(fields.digest, body))))
+  SPARE_COPY.serve(network, (image, from) => holder.answer(from, image))
 
   async function ask(node: NodeId, image: Digest, signal: AbortSignal): Promise<Answer> {
     if (node === network.self) return holder.answer(node, image)
-    const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
-    return parse(answerSchema, await network.request(node, SERVICE, encode(image), { signal: limit }))
+    return SPARE_COPY.call(network, node, image, timeLimit(REQUEST_TIMEOUT_MS, signal))
   }
 
   async function copyTo({ id, name }: MemberSnapshot, image: Digest, options: Parameters<SpareCopies['ensure']>[2]) {
@@ -192,14 +191,4 @@ function createHolder({ images, has, hasRoom }: SpareCopiesInit) {
       }
     },
   }
-}
-
-function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
-  const parsed = check(schema, decode(bytes, LIMITS.record))
-  if (!parsed.success)
-    throw new FleetError(
-      'corrupt',
-      `invalid request or response while copying an image to another member: ${issueText(parsed.issue)}`,
-    )
-  return parsed.data
 }

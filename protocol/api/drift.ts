@@ -1,6 +1,4 @@
 import * as z from 'zod'
-import { check } from '../codec/schema.ts'
-import { FleetError } from '../errors.ts'
 import { LIMITS } from '../limits.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
@@ -142,10 +140,3 @@ export const divergenceSchema = z.object({
   unknown: list(label),
 })
 export type Divergence = z.infer<typeof divergenceSchema>
-
-/** Parses a peer's report of what it runs. Throws `corrupt`. */
-export function parseDriftReport(value: unknown): DriftReport {
-  const found = check(driftReportSchema, value)
-  if (!found.success) throw new FleetError('corrupt', 'the node sent a malformed drift report')
-  return found.data
-}

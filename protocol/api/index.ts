@@ -11,11 +11,12 @@ export {
   type DrainView,
   type DriftReport,
   type DriftReportView,
+  driftReportSchema,
   type Hotfixes,
   type LayerDrift,
-  parseDriftReport,
   type TaintView,
 } from './drift.ts'
+
 export type * from './events.ts'
 export type * from './evidence.ts'
 export * from './explanation.ts'

@@ -18,17 +18,7 @@ import type { Network } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import type { AuditPosition } from './segments.ts'
-import {
-  type AuditLogPage,
-  decodeFrom,
-  decodeHeads,
-  decodePage,
-  encodeFrom,
-  encodeNode,
-  encodePage,
-  pageOf,
-  SERVICE,
-} from './wire.ts'
+import { AUDIT_HEADS, AUDIT_LOG, type AuditLogPage, pageOf } from './wire.ts'
 import type { Witness } from './witness.ts'
 
 /**
@@ -88,20 +78,16 @@ export function createAuditor(init: AuditorInit): Auditor {
   const pace = createTokenBucket(PAGE_RATE.rate, PAGE_RATE.burst)
   const limit = pLimit(MAX_CONCURRENT)
 
-  network.serve(SERVICE.log, async (_from, body) => {
-    const from = decodeFrom(body)
+  AUDIT_LOG.serve(network, async from => {
     if (!pace.take(now(), 1))
       throw new FleetError('unavailable', 'too many audit log requests to this node; retry in a minute')
-    return encodePage(await pageOf(audit.read(from)))
+    return pageOf(audit.read(from))
   })
-
-  const ask = (node: NodeId, service: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> =>
-    network.request(node, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
 
   const page: Auditor['page'] = async (node, from, signal) =>
     node === network.self
       ? pageOf(audit.read(from))
-      : decodePage(await ask(node, SERVICE.log, encodeFrom(from), signal))
+      : AUDIT_LOG.call(network, node, from, timeLimit(REQUEST_TIMEOUT_MS, signal))
 
   async function* lines(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<string> {
     for (let next: AuditPosition | null = from; next !== null; ) {
@@ -124,7 +110,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     const answers = await Promise.allSettled(
       others
         .slice(0, MAX_WITNESSES)
-        .map(async other => decodeHeads(await ask(other, SERVICE.heads, encodeNode(node), signal))),
+        .map(other => AUDIT_HEADS.call(network, other, node, timeLimit(REQUEST_TIMEOUT_MS, signal))),
     )
     const told = answers.flatMap(answer =>
       answer.status === 'fulfilled' && answer.value.length > 0 ? [answer.value] : [],

@@ -14,7 +14,7 @@ import {
 import { type HeadList, NO_HEADS, type StoredHead } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
-import { messageParser } from '../incoming.ts'
+import { message } from '../../network/rpc/define.ts'
 
 /** How long received audit log heads (signed checkpoints) are buffered, so that they are stored in one write. */
 const WRITE_DELAY_MS = 5_000
@@ -23,8 +23,7 @@ const MAX_PENDING = 256
 const PREFIX = 'audit-heads/'
 
 const envelopes = z.array(fields.bytes(LIMITS.auditHead)).max(LIMITS.auditHeads)
-const storedSchema = z.tuple([envelopes, envelopes])
-const parse = messageParser('list of audit log heads')
+const storedHeads = message(z.tuple([envelopes, envelopes]))
 
 export type OpenedHead = Pick<Statement<AuditHead>, 'body' | 'clock' | 'bytes'>
 
@@ -74,7 +73,7 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
     const read = (bytes: Uint8Array): StoredHead => storedHeadOf(readUnverified(AUDIT_HEAD, bytes))
     let parsed = NO_HEADS
     try {
-      const [heads, conflicts] = parse(storedSchema, list)
+      const [heads, conflicts] = storedHeads.decode(list, 'list of audit log heads')
       parsed = { heads: heads.map(read), conflicts: conflicts.map(read) }
     } catch (error) {
       warn(node, error)

@@ -1,13 +1,7 @@
 import * as z from 'zod'
-import { encode, fields, LIMITS, MAX_AUDIT_LINE_BYTES, type NodeId } from '../../../protocol/index.ts'
-import { messageParser } from '../incoming.ts'
+import { fields, LIMITS, MAX_AUDIT_LINE_BYTES } from '../../../protocol/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import type { AuditPosition, AuditSegments } from './segments.ts'
-
-/**
- * RPC service names. `log` returns a page of the callee's own audit log. `heads` returns the signed checkpoints that
- * the callee has stored for a given node's log.
- */
-export const SERVICE = { log: 'audit-log', heads: 'audit-heads' } as const
 
 /** The maximum total size of the lines in one page. A single line always fits. */
 export const PAGE_BYTES = 256 * 1024
@@ -21,16 +15,10 @@ const page = z.object({
 export type AuditLogPage = z.infer<typeof page>
 const heads = z.array(fields.bytes(LIMITS.auditHead)).max(2 * LIMITS.auditHeads)
 
-const parser = (maxBytes?: number) => messageParser('audit log message', maxBytes)
-
-export const encodeFrom = ({ entry, line }: AuditPosition): Uint8Array => encode({ entry, line })
-export const decodeFrom = (body: Uint8Array): AuditPosition => parser(64)(place, body)
-export const encodePage = (given: AuditLogPage): Uint8Array => encode(given)
-export const decodePage = (body: Uint8Array): AuditLogPage => parser()(page, body)
-export const encodeNode = (node: NodeId): Uint8Array => encode(node)
-export const decodeNode = (body: Uint8Array): NodeId => parser(128)(fields.nodeId, body)
-export const encodeHeads = (given: readonly Uint8Array[]): Uint8Array => encode(given)
-export const decodeHeads = (body: Uint8Array): readonly Uint8Array[] => parser()(heads, body)
+/** Returns a page of the callee's own audit log. */
+export const AUDIT_LOG = defineRpc('audit-log', { request: message(place, 64), response: message(page) })
+/** Returns the signed checkpoints that the callee has stored for a given node's log. */
+export const AUDIT_HEADS = defineRpc('audit-heads', { request: message(fields.nodeId, 128), response: message(heads) })
 
 /** Reads one page of lines from a log. */
 export async function pageOf(log: ReturnType<AuditSegments['read']>): Promise<AuditLogPage> {

@@ -15,7 +15,7 @@ import type { HeadCarrier } from '../members/report-deltas.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import { type HeadStoreInit, type OpenedHead, openHeadStore, storedHeadOf } from './head-store.ts'
-import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
+import { AUDIT_HEADS } from './wire.ts'
 
 /**
  * The timing for gossiping the head (the signed latest hash) of this node's audit log.
@@ -144,9 +144,9 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     publishTimer = setTimeout(publish, wait)
   }
 
-  network.serve(SERVICE.heads, (_from, body) => {
-    const { heads, conflicts } = known.verified(decodeNode(body))
-    return encodeHeads([...heads, ...conflicts].map(({ bytes }) => bytes))
+  AUDIT_HEADS.serve(network, node => {
+    const { heads, conflicts } = known.verified(node)
+    return [...heads, ...conflicts].map(({ bytes }) => bytes)
   })
 
   return {

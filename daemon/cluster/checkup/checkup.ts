@@ -16,7 +16,7 @@ import {
 import { canCloseDescriptors } from '../../base/spawn.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
+import { CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
 
 /** The maximum number of live members, and of failed or overdue members, that one checkup contacts. */
 const MAX_LIVE_PEERS = 24
@@ -66,26 +66,13 @@ export interface CheckupInit {
 export function createCheckup(init: CheckupInit): CheckupRunner {
   const { network, members, now, random } = init
   const wall = (): Millis => Math.floor(init.wall()) as Millis
-  network.serve(
-    CHECKUP,
-    serveCheckup({
-      network,
-      addressesOf: node => members().find(({ id }) => id === node)?.addresses ?? [],
-      now,
-      wall,
-    }),
-  )
+  serveCheckup({ network, addressesOf: node => members().find(({ id }) => id === node)?.addresses ?? [], now, wall })
 
   let answeredAt = Number.NEGATIVE_INFINITY
   const ask = async (peer: Peer): Promise<Pick<PeerCheck, 'silence' | 'clock' | 'back'>> => {
     const asked = wall()
     try {
-      const answer = answerOf(
-        await network.request(peer.id, CHECKUP, new Uint8Array(), {
-          addresses: peer.addresses,
-          signal: timeLimit(REQUEST_TIMEOUT_MS),
-        }),
-      )
+      const answer = await CHECKUP.call(network, peer.id, undefined, timeLimit(REQUEST_TIMEOUT_MS), peer.addresses)
       answeredAt = now()
       return { silence: null, clock: clockOf(asked, wall(), answer), back: answer[2] }
     } catch (error) {

@@ -1,18 +1,7 @@
 import * as z from 'zod'
-import {
-  type Address,
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  type Millis,
-  type NodeId,
-} from '../../../protocol/index.ts'
-import type { Network, RequestHandler } from '../../network/index.ts'
-
-/** The RPC service that reports this node's clock, and whether the caller's host is reachable from here. */
-export const CHECKUP = 'checkup'
+import { type Address, FleetError, fields, type Millis, type NodeId } from '../../../protocol/index.ts'
+import type { Network } from '../../network/index.ts'
+import { defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 
 export const TCP_PROBE_TIMEOUT_MS = 2_000
 /** The maximum number of checkup requests from other members that are handled at once. */
@@ -23,14 +12,9 @@ export const MIN_REQUEST_INTERVAL_MS = 1_000
 /** The peer's clock on receiving the request and on replying, and the result of its TCP probe of the caller. */
 const answerSchema = z.tuple([fields.time, fields.time, z.enum(['open', 'refused', 'none'])])
 export type PeerAnswer = z.infer<typeof answerSchema>
-const MAX_ANSWER_BYTES = 128
 
-/** Throws `corrupt` for a malformed reply. */
-export function answerOf(bytes: Uint8Array): PeerAnswer {
-  const answer = check(answerSchema, decode(bytes, MAX_ANSWER_BYTES))
-  if (!answer.success) throw new FleetError('corrupt', 'the peer sent a malformed checkup reply to "fleetctl doctor"')
-  return answer.data
-}
+/** The RPC service that reports this node's clock, and whether the caller's host is reachable from here. */
+export const CHECKUP = defineRpc('checkup', { request: EMPTY, response: message(answerSchema, 128) })
 
 /**
  * Estimates how far the peer's clock is ahead of this node's, using NTP's offset formula (RFC 5905, section 8). The
@@ -41,20 +25,20 @@ export function clockOf(asked: Millis, heard: Millis, [came, went]: PeerAnswer):
 }
 
 /**
- * Handles a peer's checkup request. It probes only the caller's advertised addresses, so that a caller cannot use it to
+ * Serves peers' checkup requests. It probes only the caller's advertised addresses, so that a caller cannot use it to
  * scan other hosts.
  */
 export function serveCheckup(init: {
-  readonly network: Pick<Network, 'tcpProbe'>
+  readonly network: Pick<Network, 'serve' | 'tcpProbe'>
   readonly addressesOf: (node: NodeId) => readonly Address[]
   readonly now: () => Millis
   /** The clock whose time is sent to the requesting peer. Defaults to `now`. */
   readonly wall?: () => Millis
-}): RequestHandler {
+}): void {
   const { network, addressesOf, now, wall = now } = init
   const lastRequestAt = new Map<NodeId, number>()
   let answering = 0
-  return async from => {
+  CHECKUP.serve(network, async (_request, from) => {
     const [came, cameOn] = [now(), wall()]
     const last = lastRequestAt.get(from) ?? Number.NEGATIVE_INFINITY
     if (answering >= MAX_CONCURRENT || came - last < MIN_REQUEST_INTERVAL_MS)
@@ -64,9 +48,9 @@ export function serveCheckup(init: {
     answering += 1
     try {
       const back = await network.tcpProbe(addressesOf(from), TCP_PROBE_TIMEOUT_MS)
-      return encode([cameOn, wall(), back])
+      return [cameOn, wall(), back]
     } finally {
       answering -= 1
     }
-  }
+  })
 }

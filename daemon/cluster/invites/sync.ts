@@ -1,19 +1,13 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { encode, type FleetError, type InviteFact, type Millis, type NodeId } from '../../../protocol/index.ts'
+import type { FleetError, InviteFact, Millis, NodeId } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 import { AntiEntropy } from '../anti-entropy.ts'
-import { messageParser } from '../incoming.ts'
 import { type InviteRegistry, SUMMARY_LENGTH } from './registry.ts'
 import { type Item, itemSchema, toItem } from './store.ts'
 
-/**
- * The RPC service that takes the caller's bucket checksums, and returns a page of statements from differing buckets.
- */
-const PULL = 'invites-pull'
-/** The RPC service that sends a peer new invites, and records of their use or revocation. */
-const PUSH = 'invites-push'
 /** The maximum number of statements in one message. Verifying this many blocks the event loop for about 30 ms. */
 const ITEMS_PER_MESSAGE = 64
 const MAX_MESSAGE_BYTES = 512 * 1024
@@ -27,11 +21,15 @@ const RETRY_MS = 5_000
  */
 const USE_INTERVAL_MS = 30_000
 
-const parse = messageParser('message about invites', MAX_MESSAGE_BYTES)
 const cursor = z.string().max(64)
 const itemsSchema = z.array(itemSchema).max(ITEMS_PER_MESSAGE)
-const pullSchema = z.tuple([z.array(z.number().int().min(0)).length(SUMMARY_LENGTH), cursor])
-const pageSchema = z.tuple([itemsSchema, cursor.nullable()])
+/** Takes the caller's bucket checksums, and returns a page of statements from differing buckets. */
+const PULL = defineRpc('invites-pull', {
+  request: message(z.tuple([z.array(z.number().int().min(0)).length(SUMMARY_LENGTH), cursor]), MAX_MESSAGE_BYTES),
+  response: message(z.tuple([itemsSchema, cursor.nullable()]), MAX_MESSAGE_BYTES),
+})
+/** Sends a peer new invites, and records of their use or revocation. */
+const PUSH = defineRpc('invites-push', { request: message(itemsSchema, MAX_MESSAGE_BYTES), response: EMPTY })
 
 export interface InviteSyncInit {
   readonly registry: InviteRegistry
@@ -56,16 +54,12 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
   serve(init)
   /** The pending pulls and pushes for each peer. A peer has at most one request in flight. */
   const work = new Map<NodeId, { pulls: number; readonly outbox: InviteFact[] }>()
-  const request = (peer: NodeId, service: string, body: unknown): Promise<Uint8Array> =>
-    network.request(peer, service, encode(body), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
 
   async function pullPages(peer: NodeId): Promise<void> {
     let after: string | null = ''
     for (let pages = 0; after !== null && pages < MAX_PAGES; pages++) {
-      const page: z.infer<typeof pageSchema> = parse(
-        pageSchema,
-        await request(peer, PULL, [registry.summary(now()), after]),
-      )
+      const signal = timeLimit(REQUEST_TIMEOUT_MS)
+      const page: [Item[], string | null] = await PULL.call(network, peer, [registry.summary(now()), after], signal)
       receive(page[0], peer)
       after = page[1]
     }
@@ -77,7 +71,7 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
       const { pulls } = due
       const batch = due.outbox.slice(0, ITEMS_PER_MESSAGE)
       if (batch.length > 0) {
-        await request(peer, PUSH, batch.map(toItem))
+        await PUSH.call(network, peer, batch.map(toItem), timeLimit(REQUEST_TIMEOUT_MS))
         due.outbox.splice(0, batch.length)
       } else {
         await pullPages(peer)
@@ -140,14 +134,10 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
 const canWait = ({ kind, invite }: InviteFact): boolean => kind === 'use' && invite.body.once !== true
 
 function serve({ registry, network, receive, now }: InviteSyncInit): void {
-  network.serve(PUSH, (from, body) => {
-    receive(parse(itemsSchema, body), from)
-    return new Uint8Array()
-  })
-  network.serve(PULL, (_from, body) => {
-    const [summary, after] = parse(pullSchema, body)
+  PUSH.serve(network, (items, from) => receive(items, from))
+  PULL.serve(network, ([summary, after]) => {
     const rest = registry.differing(summary, now()).filter(({ statement }) => statement.id > after)
     const page = rest.slice(0, ITEMS_PER_MESSAGE)
-    return encode([page.map(toItem), rest.length > page.length ? page.at(-1)!.statement.id : null])
+    return [page.map(toItem), rest.length > page.length ? page.at(-1)!.statement.id : null]
   })
 }

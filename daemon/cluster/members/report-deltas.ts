@@ -14,7 +14,8 @@ import {
 } from '../../../protocol/index.ts'
 import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
-import { messageParser, verdictOf } from '../incoming.ts'
+import { message } from '../../network/rpc/define.ts'
+import { verdictOf } from '../incoming.ts'
 
 // Gossips each health report as a delta against the previous one. Receivers rebuild the signed report and verify it, so
 // a delta needs no signature of its own. The message also carries the head of the sender's audit log.
@@ -32,7 +33,7 @@ const schema = z.tuple([
   delta,
   delta.nullable(),
 ])
-const parse = messageParser('health report delta', 4 * LIMITS.healthReport)
+const deltaMessage = message(schema, 4 * LIMITS.healthReport)
 
 /**
  * How long to wait for a report's gossiped delta if the report arrived by anti-entropy first. If no delta arrives, this
@@ -105,8 +106,8 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     return encode([node, epoch, seq, baseIdOf(base.bytes), encodeDelta(base.bytes, bytes), headDelta])
   }
 
-  function receive(message: Uint8Array, from: NodeId): GossipVerdict {
-    const [node, epoch, seq, baseId, reportDelta, headDelta] = parse(schema, message)
+  function receive(body: Uint8Array, from: NodeId): GossipVerdict {
+    const [node, epoch, seq, baseId, reportDelta, headDelta] = deltaMessage.decode(body, 'health report delta')
     const held = machine.healthReport(node)
     const ahead = held === undefined ? 1 : epoch - held.body.epoch || seq - held.body.seq
     if (ahead < 0) return 'ignore'

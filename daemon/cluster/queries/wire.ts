@@ -1,15 +1,6 @@
 import * as z from 'zod'
-import {
-  ANSWER,
-  check,
-  type Digest,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  issueText,
-  LIMITS,
-} from '../../../protocol/index.ts'
+import { ANSWER, type Digest, encode, fields, LIMITS } from '../../../protocol/index.ts'
+import { message } from '../../network/rpc/define.ts'
 
 /** The RPC service on which a querying node receives a single answer directly from the responding node. */
 export const ANSWERS = 'query-answer'
@@ -37,12 +28,12 @@ const schema = z.tuple([
     .max(MAX_BATCH),
 ])
 
+const batchMessage = message(schema, LIMITS.rpcMessage, MAX_BATCH + 2)
+
 export const encodeBatch = ({ query, answers }: Batch): Uint8Array => encode([query, answers])
 
 /** Decodes a batch of query answers. Throws `corrupt` or `too-large`. */
 export function decodeBatch(bytes: Uint8Array): Batch {
-  const parsed = check(schema, decode(bytes, LIMITS.rpcMessage, MAX_BATCH + 2))
-  if (!parsed.success) throw new FleetError('corrupt', `malformed batch of query answers: ${issueText(parsed.issue)}`)
-  const [query, answers] = parsed.data
+  const [query, answers] = batchMessage.decode(bytes, 'batch of query answers')
   return { query, answers }
 }

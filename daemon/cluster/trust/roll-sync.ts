@@ -1,16 +1,15 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { encode, type NodeId, type Random } from '../../../protocol/index.ts'
+import type { NodeId, Random } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import { AntiEntropy } from '../anti-entropy.ts'
-import { messageParser } from '../incoming.ts'
 import { BUCKETS, type Roll, rollSchema } from './roll.ts'
 
+const summarySchema: z.ZodType<readonly number[]> = z.array(z.number().int().min(0)).length(BUCKETS)
 /** The RPC service that syncs past members. It takes bucket checksums, and returns the ids in buckets that differ. */
-const SERVICE = 'roll'
-const parse = messageParser('message about past members')
-const summarySchema = z.array(z.number().int().min(0)).length(BUCKETS)
+const ROLL = defineRpc('roll', { request: message(summarySchema), response: message(rollSchema) })
 /** The maximum number of node ids in a reply, chosen so that the reply fits within LIMITS.rpcMessage. */
 const IDS_PER_REPLY = 16_000
 const MAX_REQUESTS_PER_PEER = 16
@@ -36,17 +35,12 @@ export function createRollSync({ roll, network, random, log }: RollSyncInit): ()
   /** The neighbours already asked for their list of past members. Cleared once every neighbour has been asked. */
   let asked = new Set<NodeId>()
 
-  network.serve(SERVICE, (_from, body) => {
-    const summary = parse(summarySchema, body)
-    // Shuffle the buckets, or a truncated reply could always consist of ids that the caller already has.
-    return encode(random.shuffle(roll.differing(summary)).flat().slice(0, IDS_PER_REPLY))
-  })
+  // Shuffle the buckets, or a truncated reply could always consist of ids that the caller already has.
+  ROLL.serve(network, summary => random.shuffle(roll.differing(summary)).flat().slice(0, IDS_PER_REPLY))
 
   const exchange = async (peer: NodeId): Promise<void> => {
     for (let requests = 0; requests < MAX_REQUESTS_PER_PEER; requests++) {
-      const signal = timeLimit(REQUEST_TIMEOUT_MS)
-      const reply = await network.request(peer, SERVICE, encode(roll.summary()), { signal })
-      const nodes = parse(rollSchema, reply)
+      const nodes = await ROLL.call(network, peer, roll.summary(), timeLimit(REQUEST_TIMEOUT_MS))
       if (roll.merge(nodes as NodeId[]) === 0 || nodes.length < IDS_PER_REPLY) return
     }
   }

@@ -3,18 +3,14 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { createTokenBucket } from '../../../membership/index.ts'
 import {
-  check,
   type Digest,
-  decode,
   type Evidence,
   type EvidenceList,
   type EvidenceView,
-  encode,
   encodeEvidence,
   evidenceSchema,
   FleetError,
   fields,
-  LIMITS,
   type Millis,
   type NodeId,
   openEvidence,
@@ -24,11 +20,11 @@ import {
 import { timeLimit } from '../../base/time-limit.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 import { type EvidenceBundle, openBundles } from './bundles.ts'
 
 /** How many other nodes store a copy of each evidence bundle (the diagnostic data saved before a slot is replaced). */
 const COPIES = 2
-const SERVICE = { keep: 'evidence-keep', list: 'evidence-list', get: 'evidence-get' } as const
 const REQUEST_TIMEOUT_MS = 5_000
 /** The delay before trying again to copy a bundle that too few peers have stored. */
 const COPY_RETRY_MS = 10_000
@@ -52,6 +48,13 @@ const listSchema = z
     }),
   )
   .max(2_048)
+const KEEP = defineRpc('evidence-keep', { request: BYTES, response: EMPTY })
+const LIST = defineRpc('evidence-list', {
+  request: EMPTY,
+  response: message<readonly EvidenceBundle[]>(listSchema.catch([])),
+})
+/** A request that names no digest is answered like one for an unknown bundle. */
+const GET = defineRpc('evidence-get', { request: message(fields.digest.nullable().catch(null), 128), response: BYTES })
 
 /** Stores evidence locally and on two peers, because whatever broke a host may destroy its disk too. */
 export interface EvidenceStore {
@@ -91,10 +94,7 @@ export async function createEvidence(init: {
   let offering: Promise<void> | undefined
   let again: NodeJS.Timeout | undefined
 
-  const ask = (node: NodeId, service: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> =>
-    network.request(node, service, body, {
-      signal: timeLimit(REQUEST_TIMEOUT_MS, signal, stopping.signal),
-    })
+  const limit = (signal: AbortSignal): AbortSignal => timeLimit(REQUEST_TIMEOUT_MS, signal, stopping.signal)
 
   const auditEvicted = (gone: readonly EvidenceBundle[]): void => {
     for (const { digest, evidence } of gone)
@@ -106,7 +106,7 @@ export async function createEvidence(init: {
       })
   }
 
-  network.serve(SERVICE.keep, async (from, body) => {
+  KEEP.serve(network, async (body, from) => {
     const evidence = openEvidence(body)
     if (evidence.node !== from)
       throw new FleetError(
@@ -114,19 +114,17 @@ export async function createEvidence(init: {
         'refused to store the evidence bundle: a node may submit only its own evidence',
       )
     const digest = sha256(body)
-    if (bundles.has(digest)) return new Uint8Array()
+    if (bundles.has(digest)) return
     if (!pace.take(now(), RECEIVE_LIMIT.each))
       throw new FleetError(
         'unavailable',
         'this node is receiving evidence bundles faster than its rate limit allows; try again later',
       )
     auditEvicted(await bundles.put(digest, body, evidence))
-    return new Uint8Array()
   })
-  network.serve(SERVICE.list, () => encode(bundles.list()))
-  network.serve(SERVICE.get, async (_from, body) => {
-    const digest = check(fields.digest, decode(body, 128))
-    const bytes = digest.success ? await bundles.get(digest.data) : undefined
+  LIST.serve(network, () => bundles.list())
+  GET.serve(network, async digest => {
+    const bytes = digest === null ? undefined : await bundles.get(digest)
     if (bytes === undefined) throw new FleetError('not-found', 'this node does not have the requested evidence bundle')
     return bytes
   })
@@ -138,7 +136,7 @@ export async function createEvidence(init: {
       if (holders.size >= COPIES) break
       if (holders.has(node) || node === network.self) continue
       try {
-        await ask(node, SERVICE.keep, bytes, stopping.signal)
+        await KEEP.call(network, node, bytes, limit(stopping.signal))
         holders.add(node)
       } catch (error) {
         log.debug({ node, reason: toFleetError(error).message }, 'failed to copy an evidence bundle to a peer')
@@ -156,11 +154,8 @@ export async function createEvidence(init: {
     })
   }
 
-  const listAt = async (node: NodeId, signal: AbortSignal): Promise<readonly EvidenceBundle[]> => {
-    if (node === network.self) return bundles.list()
-    const found = check(listSchema, decode(await ask(node, SERVICE.list, new Uint8Array(), signal), LIMITS.rpcMessage))
-    return found.success ? found.data : []
-  }
+  const listAt = async (node: NodeId, signal: AbortSignal): Promise<readonly EvidenceBundle[]> =>
+    node === network.self ? bundles.list() : LIST.call(network, node, undefined, limit(signal))
   const everywhere = async (
     signal: AbortSignal,
   ): Promise<Map<Digest, { bundle: EvidenceBundle; holders: NodeId[] }>> => {
@@ -240,7 +235,7 @@ export async function createEvidence(init: {
         const bytes =
           holder === network.self
             ? await bundles.get(digest)
-            : await ask(holder, SERVICE.get, encode(digest), signal).catch(() => undefined)
+            : await GET.call(network, holder, digest, limit(signal)).catch(() => undefined)
         // Skip a holder whose bytes do not match the digest.
         if (bytes !== undefined && sha256(bytes) === digest) return { digest, evidence: openEvidence(bytes) }
       }

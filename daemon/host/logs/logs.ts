@@ -1,28 +1,17 @@
 import { setMaxListeners } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import type * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  issueText,
-  LIMITS,
-  type LogTotals,
-  type LogUpdate,
-  type Millis,
-  type NodeId,
-} from '../../../protocol/index.ts'
+import { FleetError, type LogTotals, type LogUpdate, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import { type Driver, jobLogOf, LOG_FILE, withLog } from '../drivers/index.ts'
 import type { LogHost, LogSelection } from './host-reader.ts'
 import { mergeLogs } from './merge.ts'
 import { type LogPage, MIN_PAGE_BYTES, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
 
-const SERVICE = 'log-page'
+const LOG_PAGE = defineRpc('log-page', { request: message(pageRequestSchema), response: message(pageSchema) })
 const PAGE_TIMEOUT_MS = 5_000
 /** The maximum number of concurrent log streams. Each stream buffers a few MiB and polls its hosts. */
 const MAX_STREAMS = 32
@@ -70,17 +59,16 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
 
   async function fetch(node: NodeId, request: PageRequest, outer: AbortSignal): Promise<LogPage> {
     if (node === network.self) return readLocal(request)
-    return withDeadline(outer, PAGE_TIMEOUT_MS, async signal => {
-      const answer = await network.request(node, SERVICE, encode(request), { signal }).catch(error => {
+    return withDeadline(outer, PAGE_TIMEOUT_MS, signal =>
+      LOG_PAGE.call(network, node, request, signal).catch(error => {
         throw signal.aborted
           ? new FleetError('timeout', `the log request timed out after ${PAGE_TIMEOUT_MS / 1000} s`)
           : error
-      })
-      return parse(pageSchema, answer)
-    })
+      }),
+    )
   }
 
-  network.serve(SERVICE, async (_from, body) => encode(await readLocal(parse(pageRequestSchema, body))))
+  LOG_PAGE.serve(network, readLocal)
 
   return {
     async stream({ hosts, ...selection }, send, caller) {
@@ -136,11 +124,4 @@ function whyNoLog(driver: Driver): string {
   const { unit } = driver.settings()
   if (unit !== undefined) return `systemd runs this layer; run "journalctl --unit ${unit}" on that host`
   return `fleetd captures only the output of programs that it runs itself (${reason})`
-}
-
-function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
-  const parsed = check(schema, decode(bytes, LIMITS.rpcMessage))
-  if (!parsed.success)
-    throw new FleetError('corrupt', `a peer sent an invalid log request or response: ${issueText(parsed.issue)}`)
-  return parsed.data
 }

@@ -11,11 +11,12 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import type { RequestOf, ResponseOf } from '../../network/rpc/define.ts'
 import { isAuthorized } from './entry.ts'
 import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { isNewer, newestOf } from './versions.ts'
-import { PAGE_ITEMS, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
+import { LIST, PAGE_ITEMS, pageOf } from './wire.ts'
 
 /** How many members are queried at once. Querying stops once `ENOUGH_HOLDERS` have reported secrets. */
 const BATCH = 16
@@ -42,7 +43,7 @@ export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
  */
 export class CatalogReader {
   constructor(private readonly init: CatalogReaderInit) {
-    init.peers.serve('secret-list', (_from, request) => this.answer(request))
+    init.peers.serve(LIST, request => this.answer(request))
   }
 
   /** Collects secret metadata from a group's members. Throws `unavailable` if there are members but none answers. */
@@ -74,14 +75,14 @@ export class CatalogReader {
   /** Merges a peer's list of secrets into `newest`. Returns false if the list is empty. */
   private async readFrom(
     peer: NodeId,
-    request: RequestOf<'secret-list'>,
+    request: RequestOf<typeof LIST>,
     newest: Map<string, Signed>,
     signal: AbortSignal,
   ): Promise<boolean> {
     const authority = this.init.trust.demand()
     let after = ''
     for (let page = 0; page < MAX_PAGES; page++) {
-      const { statements, more } = await this.init.peers.ask(peer, 'secret-list', { ...request, after }, signal)
+      const { statements, more } = await this.init.peers.ask(peer, LIST, { ...request, after }, signal)
       for (const bytes of statements) {
         const statement = open(SECRET, authority.fleet, bytes)
         const { group, name } = statement.body
@@ -97,7 +98,7 @@ export class CatalogReader {
     return after !== ''
   }
 
-  private answer({ group, name, after }: RequestOf<'secret-list'>): ResponseOf<'secret-list'> {
+  private answer({ group, name, after }: RequestOf<typeof LIST>): ResponseOf<typeof LIST> {
     const rest = this.own(group, name).filter(({ body }) => body.name > after)
     const statements = pageOf(rest, ({ bytes }) => bytes.byteLength).map(({ bytes }) => bytes)
     return { statements, more: statements.length < rest.length }

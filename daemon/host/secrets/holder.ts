@@ -8,10 +8,11 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Audit, NewAuditEntry } from '../../cluster/audit/index.ts'
+import type { RequestOf, ResponseOf } from '../../network/rpc/define.ts'
 import { entryOf, openStatement, type SecretEntry, sizeOf } from './entry.ts'
 import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
-import { type PackedEntry, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
+import { CERTIFICATE, FETCH, type PackedEntry, pageOf, STORE } from './wire.ts'
 
 export interface HolderInit extends Pick<PeersInit, 'trust' | 'group' | 'now'> {
   readonly store: SecretStore
@@ -36,9 +37,9 @@ export function auditNote({ statement: { id, body, signers }, payload }: SecretE
 /** Stores the secrets that peers send to this host, and serves them to authorized peers. */
 export class Holder {
   constructor(private readonly init: HolderInit) {
-    init.peers.serve('secret-certificate', () => init.peers.certificate())
-    init.peers.serve('secret-fetch', (from, request) => this.handOut(from, request))
-    init.peers.serve('secret-store', async (_from, packed) => {
+    init.peers.serve(CERTIFICATE, () => init.peers.certificate())
+    init.peers.serve(FETCH, (request, from) => this.handOut(from, request))
+    init.peers.serve(STORE, async packed => {
       await this.accept(this.open(packed))
       return null
     })
@@ -65,7 +66,7 @@ export class Holder {
   ): Promise<{ readonly received: readonly Digest[]; readonly withheld: readonly Digest[] }> {
     const { peers, now, log } = this.init
     const request = { certificate: peers.certificate(), versions: [...versions] }
-    const { entries, withheld } = await peers.ask(peer, 'secret-fetch', request, signal)
+    const { entries, withheld } = await peers.ask(peer, FETCH, request, signal)
     const asked = entries.filter(([statement]) => versions.includes(idOf(statement)))
     for (const packed of asked) {
       signal.throwIfAborted()
@@ -107,7 +108,7 @@ export class Holder {
     return outcome !== 'removed'
   }
 
-  private handOut(from: NodeId, { certificate, versions }: RequestOf<'secret-fetch'>): ResponseOf<'secret-fetch'> {
+  private handOut(from: NodeId, { certificate, versions }: RequestOf<typeof FETCH>): ResponseOf<typeof FETCH> {
     const mayHold = this.init.peers.admission(from, certificate)
     const held = versions.flatMap(version => this.init.store.get(version) ?? [])
     const allowed = held.filter(({ statement }) => mayHold(statement))

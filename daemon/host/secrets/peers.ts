@@ -1,9 +1,7 @@
 import { randomInt } from 'node:crypto'
-import type * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   capabilitiesOf,
-  encode,
   FleetError,
   isReachable,
   type Millis,
@@ -13,8 +11,8 @@ import {
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import type { Network } from '../../network/index.ts'
+import type { Rpc } from '../../network/rpc/define.ts'
 import { admissionOf, type MayHold } from './admission.ts'
-import { parse, type RequestOf, type ResponseOf, SERVICES, type SecretRpc } from './wire.ts'
 
 const REQUEST_TIMEOUT_MS = 3_000
 
@@ -78,23 +76,11 @@ export class SecretPeers {
     return this.admission(this.self, this.certificate())
   }
 
-  serve<S extends SecretRpc>(
-    service: S,
-    answer: (from: NodeId, request: RequestOf<S>) => ResponseOf<S> | Promise<ResponseOf<S>>,
-  ): void {
-    const schema = SERVICES[service].request as z.ZodType as z.ZodType<RequestOf<S>>
-    this.init.network.serve(service, async (from, body) => encode(await answer(from, parse(schema, body))))
+  serve<Q, A>(rpc: Rpc<Q, A>, answer: (request: Q, from: NodeId) => A | Promise<A>): void {
+    rpc.serve(this.init.network, answer)
   }
 
-  async ask<S extends SecretRpc>(
-    node: NodeId,
-    service: S,
-    request: RequestOf<S>,
-    outer: AbortSignal,
-  ): Promise<ResponseOf<S>> {
-    const response = await withDeadline(outer, REQUEST_TIMEOUT_MS, signal =>
-      this.init.network.request(node, service, encode(request), { signal }),
-    )
-    return parse(SERVICES[service].response as z.ZodType as z.ZodType<ResponseOf<S>>, response)
+  ask<Q, A>(node: NodeId, rpc: Rpc<Q, A>, request: Q, outer: AbortSignal): Promise<A> {
+    return withDeadline(outer, REQUEST_TIMEOUT_MS, signal => rpc.call(this.init.network, node, request, signal))
   }
 }

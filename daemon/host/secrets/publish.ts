@@ -12,6 +12,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { SecretEntry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
+import { CERTIFICATE, STORE } from './wire.ts'
 
 const CONCURRENCY = 32
 /** The time limit for delivering a secret. Hosts that are not reached in time get it later from their peers. */
@@ -31,9 +32,9 @@ export async function publish(
     if (!capabilitiesOf(member).holdsSecrets) return 'too-old'
     if (!isReachable(member)) return 'unreachable'
     const isSelf = member.id === peers.self
-    const certificate = isSelf ? peers.certificate() : await peers.ask(member.id, 'secret-certificate', null, signal)
+    const certificate = isSelf ? peers.certificate() : await peers.ask(member.id, CERTIFICATE, null, signal)
     if (!peers.admission(member.id, certificate)(entry.statement)) return 'not-admitted'
-    await (isSelf ? holder.accept(entry) : peers.ask(member.id, 'secret-store', pack(entry), signal))
+    await (isSelf ? holder.accept(entry) : peers.ask(member.id, STORE, pack(entry), signal))
     return 'stored'
   }
 

@@ -17,7 +17,7 @@ import { type DamageLog, diskError, LAYERS, syncDirectory, writeDurably } from '
 import { PINNED_SETTINGS, readPins } from '../drivers/index.ts'
 import { entryOf, type SecretEntry, sizeOf } from './entry.ts'
 import { isRemoval, retentionIn } from './versions.ts'
-import { packedEntry, parse } from './wire.ts'
+import { STORE } from './wire.ts'
 
 type Signed = Statement<Secret>
 
@@ -46,7 +46,7 @@ export class SecretStore {
         if (name.endsWith('~new')) await rm(file)
         else {
           // Skip the signer's authorization check, which was done when the entry was stored.
-          const [bytes, payload] = parse(packedEntry, await readFile(file))
+          const [bytes, payload] = STORE.request.decode(await readFile(file), 'data about secrets')
           const entry = entryOf(open(SECRET, fleet, bytes), payload)
           if (entry.statement.id === name) this.entries.set(entry.statement.id, entry)
         }

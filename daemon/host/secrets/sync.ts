@@ -9,11 +9,12 @@ import {
   sha256,
 } from '../../../protocol/index.ts'
 import { AntiEntropy, type ReplicatedSet } from '../../cluster/anti-entropy.ts'
+import type { RequestOf } from '../../network/rpc/define.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { retentionIn } from './versions.ts'
-import { PAGE_ITEMS, type RequestOf } from './wire.ts'
+import { OFFER, PAGE_ITEMS } from './wire.ts'
 
 /** The delay before a sync round. It batches sync requests, and gives a new neighbor's member record time to arrive. */
 const GATHER_MS = 500
@@ -46,7 +47,7 @@ export class Sync implements ReplicatedSet {
 
   constructor(private readonly init: SyncInit) {
     this.rounds = new AntiEntropy(this, init.log)
-    init.peers.serve('secret-offer', (from, request) => this.offer(from, request))
+    init.peers.serve(OFFER, (request, from) => this.offer(from, request))
   }
 
   start(): void {
@@ -97,7 +98,7 @@ export class Sync implements ReplicatedSet {
       throw new FleetError('unavailable', "cannot sync secrets with a peer that is not in this host's member list yet")
     const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
     const request = { group, certificate: peers.certificate(), fingerprint, isReply }
-    const offered = await peers.ask(peer, 'secret-offer', request, signal)
+    const offered = await peers.ask(peer, OFFER, request, signal)
     let missing = offered.filter(version => store.get(version) === undefined)
     while (missing.length > 0) {
       const { received } = await holder.fetch(peer, missing.slice(0, PAGE_ITEMS), { isPinned: false, signal })
@@ -107,7 +108,7 @@ export class Sync implements ReplicatedSet {
     }
   }
 
-  private offer(from: NodeId, { group, certificate, fingerprint, isReply }: RequestOf<'secret-offer'>): Digest[] {
+  private offer(from: NodeId, { group, certificate, fingerprint, isReply }: RequestOf<typeof OFFER>): Digest[] {
     const kept = this.kept(group)
     const mayHold = this.init.peers.admission(from, certificate)
     const versions = kept.filter(mayHold).map(({ id }) => id)

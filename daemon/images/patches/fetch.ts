@@ -13,7 +13,7 @@ import { type CachedPatch, MAX_PATCH_BYTES, type PatchCache } from './cache.ts'
 import type { PatchContext } from './context.ts'
 import { basesFor, bytesNotIn, isWorthPatching } from './policy.ts'
 import { createWindowReader } from './window-reader.ts'
-import { openRequest, openResponse, patchId, SERVICE } from './wire.ts'
+import { OPEN, patchId } from './wire.ts'
 
 const OPEN_TIMEOUT_MS = 3_000
 /**
@@ -91,8 +91,7 @@ async function* sourcesOf(context: PatchContext, { image, signal }: PatchFetch):
   const open = async (peer: NodeId, offered: readonly StoredImage[]): Promise<Source | undefined> => {
     const request = { image: image.digest, bases: offered.map(({ digest }) => digest), scarce: isScarce(peer) }
     try {
-      const limit = { signal: timeLimit(OPEN_TIMEOUT_MS, signal) }
-      const answer = openResponse.decode(await network.request(peer, SERVICE.open, openRequest.encode(request), limit))
+      const answer = await OPEN.call(network, peer, request, timeLimit(OPEN_TIMEOUT_MS, signal))
       const base = offered.find(({ digest }) => digest === answer.base)
       return base && { peer, base, relays: answer.relays }
     } catch (error) {

@@ -5,7 +5,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { CachedPatch, PatchCache } from './cache.ts'
 import { allowance, type PatchContext } from './context.ts'
 import { bytesNotIn, isComplete, isWorthComputing } from './policy.ts'
-import { MAX_RELAYS, openRequest, openResponse, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
+import { MAX_RELAYS, OPEN, patchId, READ } from './wire.ts'
 
 /** How long a read request waits for a patch window before the server replies `pending`. */
 const WAIT_MS = 2_000
@@ -50,8 +50,7 @@ export function servePatches(context: PatchContext, cache: PatchCache, stopping:
     return context.random.shuffle(alike).slice(0, FAN_OUT)
   }
 
-  network.serve(SERVICE.open, async (peer, body) => {
-    const request = openRequest.decode(body)
+  OPEN.serve(network, async (request, peer) => {
     const image = store.image(request.image)
     if (image === undefined || stopping.aborted) throw noPatch()
     const scarce = request.scarce || throttle.up.limits(peer)
@@ -60,21 +59,20 @@ export function servePatches(context: PatchContext, cache: PatchCache, stopping:
       if (patch === undefined) continue
       const relays = relaysFor(peer, patch)
       patch.readers.add(peer)
-      return openResponse.encode({ base, relays })
+      return { base, relays }
     }
     throw noPatch()
   })
 
-  network.serve(SERVICE.read, async (peer, body, signal) => {
-    const { patch: id, window: at, offset, length } = readRequest.decode(body)
+  READ.serve(network, async ({ patch: id, window: at, offset, length }, peer, signal) => {
     const patch = cache.get(id)
     if (patch === undefined) throw noPatch()
     const window = await patch.window(at, timeLimit(WAIT_MS, signal))
-    if (typeof window === 'string') return readResponse.encode(window)
+    if (typeof window === 'string') return window
     const wanted = window.encoded.subarray(offset, offset + length)
     const bytes = wanted.subarray(0, await allowance(throttle.up, peer, wanted.byteLength, signal))
     traffic.at(patch.image, peer).sent += bytes.byteLength
-    return readResponse.encode({ size: window.encoded.byteLength, targets: window.targets, bytes })
+    return { size: window.encoded.byteLength, targets: window.targets, bytes }
   })
 
   return maker.settled

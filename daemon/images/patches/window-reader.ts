@@ -2,7 +2,7 @@ import { type Digest, FleetError, type NodeId } from '../../../protocol/index.ts
 import { fromRuns, invalidPatch } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { allowance, type PatchContext } from './context.ts'
-import { MAX_PIECE_BYTES, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
+import { MAX_PIECE_BYTES, patchId, READ } from './wire.ts'
 
 const REQUEST_TIMEOUT_MS = 10_000
 /** A read fails if the peer takes this long to send the next MIN_PIECE_BYTES or the rest of a window. */
@@ -43,11 +43,11 @@ export function createWindowReader(
 
   const ask = async (window: number, offset: number, length: number) => {
     const start = now()
-    const request = readRequest.encode({ patch: patchId(image, base), window, offset, length })
-    const bytes = await network.request(peer, SERVICE.read, request, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
+    const request = { patch: patchId(image, base), window, offset, length }
+    const response = await READ.call(network, peer, request, timeLimit(REQUEST_TIMEOUT_MS, signal))
     const tookMs = now() - start
     roundTripMs = Math.min(roundTripMs, tookMs)
-    return { response: readResponse.decode(bytes), tookMs, queuedMs: tookMs - roundTripMs }
+    return { response, tookMs, queuedMs: tookMs - roundTripMs }
   }
   const stalled = (): FleetError =>
     new FleetError('timeout', `the image patch download made no progress for ${STALL_MS / 1000} s`)

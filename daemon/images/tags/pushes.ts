@@ -24,16 +24,8 @@ import { createAuthorRateLimiter, verdictOf } from '../../cluster/incoming.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
-import {
-  decodeIds,
-  decodeStatements,
-  decodeSyncRequest,
-  encodeIds,
-  encodeStatements,
-  encodeSyncRequest,
-  MAX_STATEMENTS,
-  SERVICE,
-} from './wire.ts'
+import type { RequestOf } from '../../network/rpc/define.ts'
+import { idList, MAX_STATEMENTS, PUSHES, statementList } from './wire.ts'
 
 /** The number of replicas of each pushed image, not counting the copy on the node that received the push. */
 export const PUSH_REPLICAS = 3
@@ -167,21 +159,20 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     return summary.digest
   }
 
-  network.serve(SERVICE, (_from, body) => {
-    const request = decodeSyncRequest(body)
-    if (request.type === 'differ') return encodeIds(request.summary === summarise() ? [] : ids())
-    return encodeStatements(request.ids.flatMap(id => register.get(id)?.bytes ?? []))
+  PUSHES.serve(network, ([type, what]) => {
+    if (type === 'differ') return idList.encode(what === summarise() ? [] : ids())
+    return statementList.encode(what.flatMap(id => register.get(id)?.bytes ?? []))
   })
 
   /** Fetches the signed records of registry pushes that a neighbour has and this node lacks. */
   const exchange = async (peer: NodeId, signal: AbortSignal): Promise<void> => {
-    const ask = (body: Uint8Array): Promise<Uint8Array> =>
-      network.request(peer, SERVICE, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
-    const theirs = decodeIds(await ask(encodeSyncRequest({ type: 'differ', summary: summarise() })))
+    const ask = (request: RequestOf<typeof PUSHES>): Promise<Uint8Array> =>
+      PUSHES.call(network, peer, request, timeLimit(REQUEST_TIMEOUT_MS, signal))
+    const theirs = idList.decode(await ask(['differ', summarise()]), 'list of registry pushes')
     const lacking = theirs.filter(id => register.get(id) === undefined)
     for (let at = 0; at < lacking.length; at += MAX_STATEMENTS) {
       const wanted = lacking.slice(at, at + MAX_STATEMENTS)
-      for (const bytes of decodeStatements(await ask(encodeSyncRequest({ type: 'get', ids: wanted })))) {
+      for (const bytes of statementList.decode(await ask(['get', wanted]), 'records of registry pushes')) {
         const push = verified(bytes)
         if (push !== undefined) await take(push)
       }

@@ -4,7 +4,6 @@ import {
   applyDelta,
   BASE_ID_BYTES,
   baseIdOf,
-  encode,
   encodeDelta,
   FleetError,
   fields,
@@ -14,17 +13,18 @@ import {
 } from '../../../protocol/index.ts'
 import { isNewer, type Position } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, message, type RequestOf } from '../../network/rpc/define.ts'
 import type { SignedValue } from './signed-values.ts'
 
 /**
  * The RPC that fetches a signed value. The request holds the group, the value's id, and whether the caller has the
  * delta base. The response is a delta against that base, or against empty input if the base is not available.
  */
-const SERVICE = 'ledger-notice'
-const requestSchema = z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()])
-const parse = messageParser('request for a signed ledger value', 1_024)
+const FETCH = defineRpc('ledger-notice', {
+  request: message(z.tuple([fields.label, fields.bytes(BASE_ID_BYTES), z.boolean()]), 1_024),
+  response: BYTES,
+})
 /**
  * Long, because the neighbour may still be fetching the value too, and giving up would also fail the peers that are
  * fetching it from this node.
@@ -73,8 +73,7 @@ const keyOf = (id: Uint8Array): string => Buffer.from(id).toString('hex')
 const baseOf = (entry: Entry | undefined): Base | undefined => entry?.bytes && { id: entry.id, bytes: entry.bytes }
 
 export function serveAnnouncements(network: Network, of: (group: string) => Announcements | undefined): void {
-  network.serve(SERVICE, async (_from, body) => {
-    const [group, id, hasBase] = parse(requestSchema, body)
+  FETCH.serve(network, async ([group, id, hasBase]) => {
     const resolved = await of(group)?.find(id)
     if (resolved === undefined) throw new FleetError('not-found', 'this node does not have the requested ledger update')
     return (hasBase ? resolved.delta : undefined) ?? encodeDelta(NOTHING, resolved.bytes)
@@ -173,12 +172,12 @@ export class Announcements {
     from: NodeId,
   ): Promise<Resolved | undefined> {
     const base = baseId === null ? NOTHING : (await this.find(baseId))?.bytes
-    const request = encode([this.#group, id, base !== undefined])
+    const request: RequestOf<typeof FETCH> = [this.#group, id, base !== undefined]
     try {
       const delta =
         given !== null && base !== undefined
           ? given
-          : await this.#deps.network.request(from, SERVICE, request, { signal: timeLimit(REQUEST_TIMEOUT_MS) })
+          : await FETCH.call(this.#deps.network, from, request, timeLimit(REQUEST_TIMEOUT_MS))
       const bytes = applyDelta(base ?? NOTHING, delta, SIGNED_VALUE.maxBytes)
       if (Buffer.compare(baseIdOf(bytes), id) !== 0) return undefined
       return { bytes, delta: base === undefined ? (given ?? undefined) : delta }

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, type Random } from '../../../protocol/index.ts'
+import { fields, LIMITS, type NodeId, type Random } from '../../../protocol/index.ts'
 import {
   type Claim,
   credibleClaim,
@@ -10,6 +10,7 @@ import {
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, message } from '../../network/rpc/define.ts'
 import { alreadyRecoveredError } from '../client/refusal-error.ts'
 import type { GroupView } from '../group-view.ts'
 import { openSignedValue, type SignedValue, type SignerDeps, signValue } from './signed-values.ts'
@@ -18,8 +19,10 @@ import { openSignedValue, type SignedValue, type SignerDeps, signValue } from '.
  * The RPC that asks a peer for a newer ledger value. The request holds a group and the epoch and version that the
  * caller knows. The response is a newer signed value, or empty if the peer has none.
  */
-const SERVICE = 'ledger-news'
-const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
+const NEWS = defineRpc('ledger-news', {
+  request: message(z.tuple([fields.label, fields.counter, fields.counter]), LIMITS.name * 2),
+  response: BYTES,
+})
 const REQUEST_TIMEOUT_MS = 5_000
 /** How long voter discovery waits for a second member to confirm or contradict the first answer. */
 const DISCOVERY_TIMEOUT_MS = 2_000
@@ -40,12 +43,10 @@ interface Witnessed {
 }
 
 export function serveNews(network: Network, newsOf: (group: string) => GroupNews | undefined): void {
-  network.serve(SERVICE, (_from, body) => {
-    const question = check(requestSchema, decode(body, LIMITS.name * 2))
-    if (!question.success) throw new FleetError('corrupt', 'malformed request for the latest state of a ledger')
-    const [group, epoch, version] = question.data
-    return newsOf(group)?.signedValueAfter({ epoch, version }) ?? new Uint8Array()
-  })
+  NEWS.serve(
+    network,
+    ([group, epoch, version]) => newsOf(group)?.signedValueAfter({ epoch, version }) ?? new Uint8Array(),
+  )
 }
 
 /**
@@ -172,10 +173,8 @@ export class GroupNews {
   async #ask(peer: NodeId, known: Position, signal: AbortSignal): Promise<SignedValue | undefined> {
     const { network, members } = this.#deps
     const { group } = this.#view
-    const answer = await network.request(peer, SERVICE, encode([group, known.epoch, known.version]), {
-      signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
-      addresses: members.addresses(peer),
-    })
+    const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
+    const answer = await NEWS.call(network, peer, [group, known.epoch, known.version], limit, members.addresses(peer))
     const signed = answer.byteLength > 0 ? openSignedValue(this.#deps, answer) : 'ignore'
     return typeof signed === 'string' || signed.value.group !== group ? undefined : signed
   }

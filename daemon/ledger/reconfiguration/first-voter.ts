@@ -1,10 +1,7 @@
 import * as z from 'zod'
 import {
   capabilitiesOf,
-  check,
   type Digest,
-  decode,
-  encode,
   FleetError,
   fields,
   LIMITS,
@@ -14,24 +11,30 @@ import {
 } from '../../../protocol/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import { defineRpc, message, NIL, type Rpc } from '../../network/rpc/define.ts'
 import type { LedgerMembers } from '../members.ts'
 import { type HandoverStore, handoversSchema } from './handover-store.ts'
 
 /**
  * The RPC that sends a peer the chain of handovers from a given position on. It returns the length of the peer's chain.
  */
-const SYNC_SERVICE = 'handovers'
-const syncSchema = z.tuple([fields.counter, handoversSchema])
+const SYNC = defineRpc('handovers', {
+  request: message(z.tuple([fields.counter, handoversSchema])),
+  response: message(fields.counter, LIMITS.name),
+})
 /** The RPC that offers a peer the first voter's role. The response says whether the peer accepts. */
-const OFFER_SERVICE = 'handover-offer'
-/** The RPC that asks a peer which handover it has at a given position in the chain. */
-const WITNESS_SERVICE = 'handover-witness'
+const OFFER = defineRpc('handover-offer', { request: NIL, response: message(z.boolean(), LIMITS.name) })
 /**
  * A witness's answer: the handover's id, null if it has none, or false if it has not been connected long enough to be
  * sure.
  */
 const testimonySchema = z.union([fields.digest, z.null(), z.literal(false)])
 type Testimony = z.infer<typeof testimonySchema>
+/** The RPC that asks a peer which handover it has at a given position in the chain. */
+const WITNESS = defineRpc('handover-witness', {
+  request: message(fields.counter, LIMITS.name),
+  response: message(testimonySchema, LIMITS.name),
+})
 const MAX_WITNESSES = 16
 /** Witnesses are asked while this node serves a sync request, so this must be shorter than that request's timeout. */
 const WITNESS_TIMEOUT_MS = 2_000
@@ -71,28 +74,12 @@ export class FirstVoterRole {
   constructor(node: Node, init: FirstVoterRoleInit) {
     this.#node = node
     this.#init = init
-    node.network.serve(SYNC_SERVICE, async (from, body) => {
-      const request = check(syncSchema, decode(body, LIMITS.rpcMessage))
-      if (!request.success)
-        throw new FleetError(
-          'corrupt',
-          'a peer sent malformed records of which node is the initial voter for new groups',
-        )
-      return encode(await this.#receive(from, ...request.data))
-    })
-    node.network.serve(WITNESS_SERVICE, async (_from, body) => {
-      const position = check(fields.counter, decode(body, LIMITS.name))
-      if (!position.success)
-        throw new FleetError(
-          'corrupt',
-          'a peer sent a malformed request for the records of which node is the initial voter for new groups',
-        )
-      return encode(await this.#testify(position.data))
-    })
-    node.network.serve(OFFER_SERVICE, async from => {
-      if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return encode(false)
+    SYNC.serve(node.network, ([position, statements], from) => this.#receive(from, position, statements))
+    WITNESS.serve(node.network, position => this.#testify(position))
+    OFFER.serve(node.network, async (_request, from) => {
+      if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return false
       this.#accepted = { from, until: node.now() + STEP_TIMEOUT_MS }
-      return encode(true)
+      return true
     })
   }
 
@@ -183,9 +170,9 @@ export class FirstVoterRole {
     await Promise.all(
       [network.self, ...asked].map(async id => {
         const answer =
-          id === network.self ? this.#testify(position) : this.#ask(id, WITNESS_SERVICE, position, WITNESS_TIMEOUT_MS)
+          id === network.self ? this.#testify(position) : this.#ask(id, WITNESS, position, WITNESS_TIMEOUT_MS)
         // Treat a missing answer as "there was no such handover", since that member might have contradicted the sender.
-        const testimony = await answer.then(testimonySchema.parse).catch(() => null)
+        const testimony = await answer.catch(() => null)
         if (testimony !== false) witnesses.set(id, testimony)
       }),
     )
@@ -228,7 +215,7 @@ export class FirstVoterRole {
     for (const peer of candidates) {
       if (signal.aborted) break
       const answer = await this.#sync(peer)
-        .then(() => this.#ask(peer, OFFER_SERVICE, null))
+        .then(() => this.#ask(peer, OFFER, undefined))
         .catch(() => false)
       if (answer === true) return peer
     }
@@ -246,23 +233,17 @@ export class FirstVoterRole {
 
   async #sync(peer: NodeId): Promise<void> {
     const chain = await this.#init.handovers.read()
-    const from = fields.counter.parse(await this.#ask(peer, SYNC_SERVICE, [0, []]))
+    const from = await this.#ask(peer, SYNC, [0, []])
     if (from >= chain.length) return
-    const length = await this.#ask(peer, SYNC_SERVICE, [from, chain.slice(from).map(({ bytes }) => bytes)])
-    if (fields.counter.parse(length) < chain.length)
+    const length = await this.#ask(peer, SYNC, [from, chain.slice(from).map(({ bytes }) => bytes)])
+    if (length < chain.length)
       throw new FleetError(
         'refused',
         `peer ${peer} rejected some of the records of which node is the initial voter for new groups`,
       )
   }
 
-  async #ask(
-    peer: NodeId,
-    service: string,
-    request: unknown,
-    timeoutMs: number = REQUEST_TIMEOUT_MS,
-  ): Promise<unknown> {
-    const options = { signal: timeLimit(timeoutMs), addresses: this.#init.members.addresses(peer) }
-    return decode(await this.#node.network.request(peer, service, encode(request), options), LIMITS.name)
+  #ask<Q, A>(peer: NodeId, rpc: Rpc<Q, A>, request: Q, timeoutMs: number = REQUEST_TIMEOUT_MS): Promise<A> {
+    return rpc.call(this.#node.network, peer, request, timeLimit(timeoutMs), this.#init.members.addresses(peer))
   }
 }

@@ -1,27 +1,21 @@
 import * as z from 'zod'
-import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  LIMITS,
-  type Millis,
-  type NodeId,
-  toFleetError,
-} from '../../../protocol/index.ts'
+import { FleetError, fields, LIMITS, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { type ChooseVoters, chooseWithoutSilent, type Electorate, withGone } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import type { Registers } from '../client/registers.ts'
 import { abstentionOf } from '../client/voter-rpc.ts'
 import type { LedgerMembers } from '../members.ts'
 import type { AcceptedOffers } from './accepted-offers.ts'
 
-/** The RPC that invites a node to vote in a group's next epoch. The response says whether the node accepts. */
-const SERVICE = 'voter-offer'
-const requestSchema = z.tuple([fields.label, fields.counter])
+export const groupAndEpoch = message(z.tuple([fields.label, fields.counter]), LIMITS.name * 2)
+/** The RPC that invites a node to vote in a group's next epoch. Any response but `true` declines. */
+const OFFER = defineRpc('voter-offer', {
+  request: groupAndEpoch,
+  response: message(z.boolean().catch(false), LIMITS.name),
+})
 export const REQUEST_TIMEOUT_MS = 2_000
 /** How long a proposal to change the voters may take. */
 export const CHANGE_TIMEOUT_MS = 5_000
@@ -65,29 +59,23 @@ export interface VoterOffersInit {
   readonly now: () => Millis
 }
 
-/** Decodes an offer to become a voter. Throws `corrupt`, or `refused` for an unknown group. */
-export function decodeOffer(body: Uint8Array, members: Pick<LedgerMembers, 'isGroup'>): [group: string, epoch: number] {
-  const offer = check(requestSchema, decode(body, LIMITS.name * 2))
-  if (!offer.success)
-    throw new FleetError('corrupt', 'a peer sent a malformed message about an invitation to become a voter')
-  const [group] = offer.data
+export function assertKnownGroup(group: string, members: Pick<LedgerMembers, 'isGroup'>): void {
   if (!members.isGroup(group))
     throw new FleetError(
       'refused',
       `the node cannot take part in changing the voters of group ${group}: it does not know that group`,
     )
-  return offer.data
 }
 
 export function createVoterOffers(init: VoterOffersInit): VoterOffers {
   const { network, registers, members, accepted, takesOffers, now } = init
   let isLeaving = false
 
-  network.serve(SERVICE, async (_from, body) => {
-    const [group, epoch] = decodeOffer(body, members)
-    if (isLeaving) return encode(false)
+  OFFER.serve(network, async ([group, epoch]) => {
+    assertKnownGroup(group, members)
+    if (isLeaving) return false
     await accepted.add(group, epoch, now())
-    return encode(true)
+    return true
   })
 
   async function ask(node: NodeId, group: string, epoch: number, outer: AbortSignal): Promise<Declined | undefined> {
@@ -95,11 +83,8 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
     try {
       await registers.probe(node, group, signal)
       if (node === network.self || !takesOffers(node)) return undefined
-      const options = { signal, addresses: members.addresses(node) }
-      const answer = await network.request(node, SERVICE, encode([group, epoch]), options)
-      return decode(answer, LIMITS.name) === true
-        ? undefined
-        : { answered: true, reason: 'it is also leaving the fleet' }
+      const accepts = await OFFER.call(network, node, [group, epoch], signal, members.addresses(node))
+      return accepts ? undefined : { answered: true, reason: 'it is also leaving the fleet' }
     } catch (error) {
       const failure = toFleetError(error)
       const isUnable = failure.code === 'no-space' || abstentionOf(failure) !== undefined

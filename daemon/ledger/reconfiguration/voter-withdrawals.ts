@@ -1,17 +1,18 @@
-import { encode, isKnownToLack, type NodeId } from '../../../protocol/index.ts'
+import { isKnownToLack, type NodeId } from '../../../protocol/index.ts'
 import { type LedgerValue, mayCloseEpoch, type SeenEpoch, seeEpoch } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import { defineRpc, NIL } from '../../network/rpc/define.ts'
 import type { Registers } from '../client/registers.ts'
 import type { GroupLedgers } from '../group-ledgers.ts'
 import type { LedgerMembers } from '../members.ts'
-import { CHANGE_TIMEOUT_MS, decodeOffer, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
+import { assertKnownGroup, CHANGE_TIMEOUT_MS, groupAndEpoch, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
 
 /**
  * The RPC that withdraws a node's consent to become a voter. The response is empty, so the caller must confirm the
  * result with a quorum read.
  */
-const SERVICE = 'voter-withdraw'
+const WITHDRAW = defineRpc('voter-withdraw', { request: groupAndEpoch, response: NIL })
 
 /**
  * Lets a leaving member withdraw its consent to become a voter. On request, a current voter starts a new epoch with the
@@ -63,8 +64,8 @@ export function createVoterWithdrawals(
     if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
   }
 
-  network.serve(SERVICE, async (from, body) => {
-    const [group, epoch] = decodeOffer(body, members)
+  WITHDRAW.serve(network, async ([group, epoch], from) => {
+    assertKnownGroup(group, members)
     const isVoter = registers.lastVoters(group).voters.includes(network.self)
     if (isVoter && !closing.has(group) && mayCloseEpoch(observe(group), epoch, now())) {
       const name = directory.find(from)?.name ?? from
@@ -75,7 +76,6 @@ export function createVoterWithdrawals(
       closing.add(group)
       await close(group, epoch).finally(() => closing.delete(group))
     }
-    return encode(null)
   })
 
   return {
@@ -85,15 +85,13 @@ export function createVoterWithdrawals(
       const able = voters.filter(voter => closesEpochs(voter) && members.isAlive(voter))
       if (able.length === 0) return
       const voter = able[attempt % able.length]!
-      const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(voter) }
-      await network
-        .request(voter, SERVICE, encode([group, epoch]), options)
-        .catch(error =>
-          log.debug(
-            { group, voter, err: error },
-            "failed to withdraw this node's agreement to become a voter; will retry",
-          ),
-        )
+      const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
+      await WITHDRAW.call(network, voter, [group, epoch], limit, members.addresses(voter)).catch(error =>
+        log.debug(
+          { group, voter, err: error },
+          "failed to withdraw this node's agreement to become a voter; will retry",
+        ),
+      )
     },
   }
 }

@@ -1,24 +1,18 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  isReachable,
-  LIMITS,
-  type NodeId,
-  type Recovery,
-} from '../../../protocol/index.ts'
+import { fields, isReachable, LIMITS, type NodeId, type Recovery } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAlone } from '../../cluster/members/directory.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 
-/** The RPC that asks a peer which members of a group may be out of service. */
-const SERVICE = 'ledger-members'
 const listSchema = z.array(z.object({ node: fields.nodeId, zone: fields.label })).max(LIMITS.recoveredMembers)
+/** The RPC that asks a peer which members of a group may be out of service. */
+const MEMBERS = defineRpc('ledger-members', {
+  request: message(fields.label, LIMITS.name * 2),
+  response: message(listSchema, LIMITS.recovery),
+})
 const TIMEOUT_MS = 3_000
 const MAX_CONCURRENT_REQUESTS = 64
 
@@ -39,24 +33,13 @@ export function createMemberCensus({
   network,
   directory,
 }: Pick<NodeContext, 'network' | 'directory'>): (group: string, signal: AbortSignal) => Promise<Members> {
-  network.serve(SERVICE, (_from, body) => {
-    const group = check(fields.label, decode(body, LIMITS.name * 2))
-    if (!group.success)
-      throw new FleetError(
-        'corrupt',
-        'cannot list the members for a ledger recovery: the request has an invalid group name',
-      )
-    return encode(mayBeOut(directory.all(), group.data).slice(0, LIMITS.recoveredMembers))
-  })
+  MEMBERS.serve(network, group => mayBeOut(directory.all(), group).slice(0, LIMITS.recoveredMembers))
 
   return async (group, outer) => {
     const signal = timeLimit(TIMEOUT_MS, outer)
     const limit = pLimit(MAX_CONCURRENT_REQUESTS)
-    const ask = async (peer: NodeId): Promise<Members> => {
-      const addresses = directory.find(peer)?.addresses ?? []
-      const answer = await network.request(peer, SERVICE, encode(group), { signal, addresses })
-      return listSchema.parse(decode(answer, LIMITS.recovery))
-    }
+    const ask = (peer: NodeId): Promise<Members> =>
+      MEMBERS.call(network, peer, group, signal, directory.find(peer)?.addresses ?? [])
     const peers = directory
       .all()
       .filter(({ id, status }) => status === 'alive' && id !== network.self)

@@ -2,17 +2,12 @@ import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   capabilitiesOf,
-  check,
   type Digest,
-  decode,
-  encode,
-  FleetError,
   fields,
   type HostVerdict,
   hostProgressSchema,
   hostVerdictSchema,
   isReachable,
-  issueText,
   LIMITS,
   layerStatusSchema,
   type Manifest,
@@ -26,6 +21,7 @@ import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { DataOwners } from '../../host/drivers/index.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { type AppIsolation, type Forecast, forecastSchema } from './isolation.ts'
 import { createManifestLookup } from './manifest-lookup.ts'
@@ -36,6 +32,7 @@ const REPORT_TIMEOUT_MS = 2_000
 const USERS_TIMEOUT_MS = 5_000
 const PREFLIGHT_TIMEOUT_MS = 20_000
 const MANIFEST_TIMEOUT_MS = 20_000
+const MAX_MESSAGE_BYTES = 2 * LIMITS.manifest
 const MAX_WARNINGS = 8
 
 const reportSchema = z.object({
@@ -110,17 +107,18 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
     schemas: { readonly question: z.ZodType<Q>; readonly answer: z.ZodType<A>; readonly timeoutMs: number },
     answer: (question: Q, signal: AbortSignal) => A | Promise<A>,
   ): (node: NodeId, question: Q, signal: AbortSignal) => Promise<A> {
-    network.serve(service, async (_from, body, signal) => encode(await answer(parse(schemas.question, body), signal)))
+    const request = message(schemas.question, MAX_MESSAGE_BYTES)
+    const definition = defineRpc(service, { request, response: message(schemas.answer, MAX_MESSAGE_BYTES) })
+    definition.serve(network, (question, _from, signal) => answer(question, signal))
     return async (node, question, signal) => {
       const limit = timeLimit(schemas.timeoutMs, signal)
       if (node === network.self) return answer(question, limit)
-      const ask = (): Promise<Uint8Array> => network.request(node, service, encode(question), { signal: limit })
+      const ask = (): Promise<A> => definition.call(network, node, question, limit)
       // Retry once, because the peer may close a connection that it no longer needs while the request is in flight.
-      const reply = await ask().catch(error => {
+      return ask().catch(error => {
         if (toFleetError(error).code !== 'unavailable') throw error
         return ask()
       })
-      return parse(schemas.answer, reply)
     }
   }
 
@@ -184,13 +182,3 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
 /** Whether a member is reachable and new enough to serve the `AppPeers` RPCs. */
 export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>): boolean =>
   isReachable(member) && capabilitiesOf(member).answersAboutApps
-
-function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
-  const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))
-  if (!parsed.success)
-    throw new FleetError(
-      'corrupt',
-      `invalid request or response between members about an app: ${issueText(parsed.issue)}`,
-    )
-  return parsed.data
-}

@@ -1,18 +1,17 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { backoffMs, encode, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { backoffMs, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { untilNextSecondMs } from '../../base/every.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import { messageParser } from '../../cluster/incoming.ts'
 import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
 import type { LayerView } from '../layer/layer.ts'
 
 // Streams rollout progress. While a client follows a rollout, the daemon serving that client subscribes to the hosts
 // being updated, which then push each step to that daemon.
 
-const SERVICE = { subscribe: 'progress-subscribe', push: 'progress' }
-const parse = messageParser('progress message', 2 * LIMITS.manifest)
+const MAX_MESSAGE_BYTES = 2 * LIMITS.manifest
 /** The request timeout is long because a timeout closes the connection, and reconnecting adds load to a busy host. */
 const REQUEST_TIMEOUT_MS = 20_000
 /** The maximum time that `read` waits for a subscription request, counted from when the request was sent. */
@@ -34,8 +33,15 @@ const snapshotSchema = z.object({
   plan: fields.digest.nullable(),
   progress: hostProgressSchema,
 })
-const pushSchema = z.tuple([fields.label, snapshotSchema])
-const isWantedSchema = z.boolean()
+const SUBSCRIBE = defineRpc('progress-subscribe', {
+  request: message(fields.label, MAX_MESSAGE_BYTES),
+  response: message(snapshotSchema, MAX_MESSAGE_BYTES),
+})
+/** Sends a layer's snapshot to a subscriber. The response says whether the subscriber still wants them. */
+const PUSH = defineRpc('progress', {
+  request: message(z.tuple([fields.label, snapshotSchema]), MAX_MESSAGE_BYTES),
+  response: message(z.boolean(), MAX_MESSAGE_BYTES),
+})
 type Snapshot = z.infer<typeof snapshotSchema>
 export type LayerProgressReport = Omit<Snapshot, 'seq'>
 
@@ -84,17 +90,11 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
   serveSubscribers(network, reportOf)
   const subscriptions = new Map<string, Subscription>()
 
-  network.serve(SERVICE.push, (from, body) => {
-    const [layer, snapshot] = parse(pushSchema, body)
+  PUSH.serve(network, ([layer, snapshot], from) => {
     const known = subscriptions.get(`${from} ${layer}`)
     if (known !== undefined && snapshot.seq > known.snapshot.seq) known.snapshot = snapshot
-    return encode(known !== undefined)
+    return known !== undefined
   })
-
-  async function request(node: NodeId, layer: string): Promise<Snapshot> {
-    const signal = timeLimit(REQUEST_TIMEOUT_MS)
-    return parse(snapshotSchema, await network.request(node, SERVICE.subscribe, encode(layer), { signal }))
-  }
 
   function subscribe({ id: node, epoch }: Host, layer: string, occasionOf: OccasionOf): Subscription {
     const key = `${node} ${layer}`
@@ -105,7 +105,7 @@ export function createProgressFeed(network: Network, layers: readonly LayerView[
     // Register the subscription before sending the request, because a push may arrive before the response.
     const mine: Subscription = { snapshot: { ...NOTHING, seq: 0 }, occasion: occasionOf(NOTHING), epoch, expiry }
     subscriptions.set(key, mine)
-    const ended = request(node, layer).then(
+    const ended = SUBSCRIBE.call(network, node, layer, timeLimit(REQUEST_TIMEOUT_MS)).then(
       snapshot => {
         if (snapshot.seq > mine.snapshot.seq) mine.snapshot = snapshot
         mine.occasion = occasionOf(mine.snapshot)
@@ -142,9 +142,8 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     const { node, layer } = subscriber
     Object.assign(subscriber, { sent: report, sentAt: performance.now(), isSending: true })
     try {
-      const body = encode([layer, { ...report, seq: ++seq }])
-      const answer = await network.request(node, SERVICE.push, body, { signal: timeLimit(REQUEST_TIMEOUT_MS) })
-      if (!parse(isWantedSchema, answer) && subscribers.get(key) === subscriber) subscribers.delete(key)
+      const isWanted = await PUSH.call(network, node, [layer, { ...report, seq: ++seq }], timeLimit(REQUEST_TIMEOUT_MS))
+      if (!isWanted && subscribers.get(key) === subscriber) subscribers.delete(key)
     } catch {
       subscriber.sent = undefined
     }
@@ -166,14 +165,13 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
     timer = subscribers.size === 0 ? undefined : setTimeout(check, untilNextSecondMs()).unref()
   }
 
-  network.serve(SERVICE.subscribe, (node, body) => {
-    const layer = parse(fields.label, body)
+  SUBSCRIBE.serve(network, (layer, node) => {
     const key = `${node} ${layer}`
     const [sent, sentAt] = [reportOf(layer), performance.now()]
     subscribers.delete(key)
     subscribers.set(key, { node, layer, until: sentAt + LEASE_MS, sent, sentAt, isSending: false })
     if (subscribers.size > MAX_SUBSCRIPTIONS) subscribers.delete(subscribers.keys().next().value!)
     if (timer === undefined) timer = setTimeout(check, untilNextSecondMs()).unref()
-    return encode({ ...sent, seq: ++seq })
+    return { ...sent, seq: ++seq }
   })
 }

@@ -2,17 +2,13 @@ import * as z from 'zod'
 import {
   type Blocked,
   causeText,
-  check,
-  decode,
   diagnoseHost,
   type ExplanationPart,
-  encode,
   explanationPartSchema,
   explanationText,
   FleetError,
   hostText,
   type LayerStatus,
-  LIMITS,
   type NodeId,
   outOfService,
   type RolloutStatusView,
@@ -24,6 +20,7 @@ import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, message } from '../../network/rpc/define.ts'
 import { compileSelectors, labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { partsOfText } from '../legacy/explanation-text.ts'
@@ -32,7 +29,6 @@ import { type BlockerLookup, serviceFactsOf } from './blockers.ts'
 
 type Member = NonNullable<ReturnType<BlockerLookup['find']>>
 
-const SERVICE = 'explain'
 const REQUEST_TIMEOUT_MS = 3_000
 /**
  * The request body that asks for an explanation split by layer. fleetd 0.1 and 0.2 send an empty body instead, and
@@ -40,6 +36,7 @@ const REQUEST_TIMEOUT_MS = 3_000
  */
 const ASK_FOR_PARTS = Uint8Array.of(1)
 const answerSchema = z.union([z.string(), z.array(explanationPartSchema)])
+const EXPLAIN = defineRpc('explain', { request: BYTES, response: message(answerSchema) })
 
 /**
  * Implements `fleetctl explain`: asks a node why it runs its current images. If the node does not answer, its last
@@ -66,7 +63,7 @@ export function createExplanations(init: {
       })
     return parts.length === 0 ? [{ text: 'the host has no apps or layers to update' }] : parts
   }
-  network.serve(SERVICE, (_from, body) => encode(body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
+  EXPLAIN.serve(network, body => (body.byteLength > 0 ? explainSelf() : explanationText(explainSelf())))
 
   /**
    * Returns advice to append to a host's explanation of its state: which hosts are blocking the update, and which
@@ -92,12 +89,8 @@ export function createExplanations(init: {
   async function ask(member: Member, signal: AbortSignal): Promise<ExplanationPart[]> {
     if (member.id === network.self) return explainSelf()
     try {
-      const bytes = await network.request(member.id, SERVICE, ASK_FOR_PARTS, {
-        signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
-      })
-      const answer = check(answerSchema, decode(bytes, LIMITS.rpcMessage))
-      if (!answer.success) throw new FleetError('corrupt', 'its reply to the explain request is malformed')
-      return typeof answer.data === 'string' ? partsOfText(answer.data, member.layers) : answer.data
+      const answer = await EXPLAIN.call(network, member.id, ASK_FOR_PARTS, timeLimit(REQUEST_TIMEOUT_MS, signal))
+      return typeof answer === 'string' ? partsOfText(answer, member.layers) : answer
     } catch (error) {
       const permit = ledger.known(member.group)?.permits.find(({ node }) => node === member.id)
       const holding = permit && `; it has held permit ${permit.token} since ${new Date(permit.since).toISOString()}`

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import {
   type DriftReport,
   decode,
+  driftReportSchema,
   encode,
   FleetError,
   fields,
@@ -10,10 +11,10 @@ import {
   type NodeId,
   type NodeOrder,
   openNodeOrder,
-  parseDriftReport,
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
+
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
@@ -21,6 +22,7 @@ import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import type { DriftMonitor } from '../../host/drift/monitor.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 import type { Consents } from '../layer/consents.ts'
 import type { Drains } from '../maintenance/drains.ts'
 
@@ -30,7 +32,10 @@ const FILE = 'mark-orders'
  * versions expect FILE to hold only the list.
  */
 const CUTOFF_FILE = 'mark-orders-cutoff'
-const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
+export const driftReport = message(driftReportSchema)
+const ORDER = defineRpc('mark', { request: BYTES, response: driftReport })
+const REPORT = defineRpc('kept', { request: EMPTY, response: driftReport })
+const SCAN = defineRpc('compare', { request: EMPTY, response: driftReport })
 /**
  * How long an operator's command to a node, such as a drain, is valid after signing. It can be short because commands
  * are delivered immediately, never queued.
@@ -147,8 +152,8 @@ export async function createNodeOrders(init: {
       }
     })
 
-  network.serve(SERVICE.order, async (_from, body) => encode(await take(body)))
-  network.serve(SERVICE.report, () => encode(report()))
+  ORDER.serve(network, take)
+  REPORT.serve(network, report)
   let scanning: Promise<DriftReport> | undefined
   /** Runs a drift scan. Concurrent requests share one scan. */
   const scan = (): Promise<DriftReport> => {
@@ -160,35 +165,17 @@ export async function createNodeOrders(init: {
       })
     return scanning
   }
-  network.serve(SERVICE.scan, async () => encode(await scan()))
-
-  const ask = async (
-    node: NodeId,
-    service: string,
-    body: Uint8Array,
-    signal: AbortSignal,
-    timeoutMs = REQUEST_TIMEOUT_MS,
-  ) =>
-    parseDriftReport(
-      decode(
-        await network.request(node, service, body, {
-          signal: timeLimit(timeoutMs, signal),
-        }),
-        LIMITS.rpcMessage,
-      ),
-    )
-  const nothing = new Uint8Array()
+  SCAN.serve(network, scan)
 
   return {
     async give(statement, signal) {
       const { node } = openNodeOrder(trust.demand(), statement, now()).body
-      return {
-        node,
-        kept: node === network.self ? await take(statement) : await ask(node, SERVICE.order, statement, signal),
-      }
+      if (node === network.self) return { node, kept: await take(statement) }
+      return { node, kept: await ORDER.call(network, node, statement, timeLimit(REQUEST_TIMEOUT_MS, signal)) }
     },
-    report: async (node, signal) => (node === network.self ? report() : ask(node, SERVICE.report, nothing, signal)),
+    report: async (node, signal) =>
+      node === network.self ? report() : REPORT.call(network, node, undefined, timeLimit(REQUEST_TIMEOUT_MS, signal)),
     scan: (node, signal) =>
-      node === network.self ? scan() : ask(node, SERVICE.scan, nothing, signal, SCAN_TIMEOUT_MS),
+      node === network.self ? scan() : SCAN.call(network, node, undefined, timeLimit(SCAN_TIMEOUT_MS, signal)),
   }
 }

@@ -1,19 +1,9 @@
-import {
-  type AuditLogPage,
-  decodeFrom,
-  decodeHeads,
-  decodeNode,
-  decodePage,
-  encodeFrom,
-  encodeHeads,
-  encodeNode,
-  encodePage,
-} from '../../../daemon/cluster/audit/wire.ts'
+import { AUDIT_HEADS, AUDIT_LOG, type AuditLogPage } from '../../../daemon/cluster/audit/wire.ts'
+import { driftReport } from '../../../daemon/rollout/operator/node-orders.ts'
 import {
   auditGenesis,
   createAuditCheck,
   type DriftReport,
-  decode,
   type Evidence,
   encode,
   encodeEvidence,
@@ -21,7 +11,6 @@ import {
   LIMITS,
   nextEntry,
   openEvidence,
-  parseDriftReport,
 } from '../../../protocol/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, crowd, HOSTILE, nils, type Target } from '../target.ts'
@@ -38,11 +27,11 @@ export const auditMessage: Target = {
   refusals: ['corrupt', 'too-large'],
   seeds: () => [
     ...HOSTILE,
-    encodeFrom({ entry: 7, line: 3 }),
-    encodeNode(NODE),
-    encodeHeads([new Uint8Array(9), new Uint8Array(LIMITS.auditHead)]),
-    encodePage({ lines: [line, line.replace('no', 'yes')], next: { entry: 1, line: 2 } }),
-    encodePage({ lines: [line], next: null }),
+    AUDIT_LOG.request.encode({ entry: 7, line: 3 }),
+    AUDIT_HEADS.request.encode(NODE),
+    AUDIT_HEADS.response.encode([new Uint8Array(9), new Uint8Array(LIMITS.auditHead)]),
+    AUDIT_LOG.response.encode({ lines: [line, line.replace('no', 'yes')], next: { entry: 1, line: 2 } }),
+    AUDIT_LOG.response.encode({ lines: [line], next: null }),
     encode({ lines: new Array(4_000).fill('x'.repeat(60)), next: null }),
     encode({ lines: new Array(4_000).fill('{"seq":'.repeat(30)), next: null }),
     encode({ lines: nils(500_000), next: null }),
@@ -50,24 +39,27 @@ export const auditMessage: Target = {
     encode(nils(500_000)),
   ],
   run(input) {
-    for (const attempt of [decodeFrom, decodeNode, decodeHeads] as ((bytes: Uint8Array) => unknown)[]) {
+    for (const attempt of [AUDIT_LOG.request.decode, AUDIT_HEADS.request.decode, AUDIT_HEADS.response.decode] as ((
+      bytes: Uint8Array,
+    ) => unknown)[]) {
       try {
         return attempt(input)
       } catch (error) {
         if (!(error instanceof FleetError)) throw error
       }
     }
-    const page = decodePage(input)
+    const page = AUDIT_LOG.response.decode(input)
     const check = createAuditCheck(NODE, [])
     for (const each of page.lines) check.take(each)
     check.end()
     return page
   },
   verify(value: AuditLogPage | string | readonly Uint8Array[] | { entry: number; line: number }) {
-    if (typeof value === 'string') assertSame('a node', value, decodeNode(encodeNode(value as never)))
-    else if ('lines' in value) assertSame('a page', value, decodePage(encodePage(value)))
-    else if ('entry' in value) assertSame('a place', value, decodeFrom(encodeFrom(value)))
-    else assertSame('heads', value, decodeHeads(encodeHeads(value)))
+    if (typeof value === 'string')
+      assertSame('a node', value, AUDIT_HEADS.request.decode(AUDIT_HEADS.request.encode(value as never)))
+    else if ('lines' in value) assertSame('a page', value, AUDIT_LOG.response.decode(AUDIT_LOG.response.encode(value)))
+    else if ('entry' in value) assertSame('a place', value, AUDIT_LOG.request.decode(AUDIT_LOG.request.encode(value)))
+    else assertSame('heads', value, AUDIT_HEADS.response.decode(AUDIT_HEADS.response.encode(value)))
   },
 }
 
@@ -100,9 +92,8 @@ export const keptReport: Target = {
     encode({ layers: { length: { toString: 1 } } }),
     encode(crowd(60_000)),
   ],
-  run: input => parseDriftReport(decode(input, LIMITS.rpcMessage)),
-  verify: (value: DriftReport) =>
-    assertSame('a report', value, parseDriftReport(decode(encode(value), LIMITS.rpcMessage))),
+  run: input => driftReport.decode(input),
+  verify: (value: DriftReport) => assertSame('a report', value, driftReport.decode(encode(value))),
 }
 
 const evidence: Evidence = {

@@ -2,15 +2,8 @@ import { parseOciDigest } from '../../../daemon/api/oci/digests.ts'
 import { OciError } from '../../../daemon/api/oci/errors.ts'
 import { isReference, type OciResource, parseResourcePath } from '../../../daemon/api/oci/names.ts'
 import { parseContentRange, parseRange } from '../../../daemon/api/oci/ranges.ts'
-import {
-  decodeIds,
-  decodeStatements,
-  decodeSyncRequest,
-  encodeIds,
-  encodeStatements,
-  encodeSyncRequest,
-  type PushSyncRequest,
-} from '../../../daemon/images/tags/wire.ts'
+import { idList, PUSHES, statementList } from '../../../daemon/images/tags/wire.ts'
+import type { RequestOf } from '../../../daemon/network/rpc/define.ts'
 import { encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 import { MAX_DOCUMENT_BYTES, MEDIA_TYPE, parseDocument } from '../../../rollout/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
@@ -105,16 +98,16 @@ export const pushMessage: Target = {
   refusals: ['corrupt', 'too-large'],
   seeds: () => [
     ...HOSTILE,
-    encodeSyncRequest({ type: 'differ', summary: image('a') }),
-    encodeSyncRequest({ type: 'get', ids: [image('a'), image('b')] }),
-    encodeIds([image('a'), image('b')]),
-    encodeStatements([new Uint8Array(9), new Uint8Array(LIMITS.push)]),
+    PUSHES.request.encode(['differ', image('a')]),
+    PUSHES.request.encode(['get', [image('a'), image('b')]]),
+    idList.encode([image('a'), image('b')]),
+    statementList.encode([new Uint8Array(9), new Uint8Array(LIMITS.push)]),
     encode(new Array(LIMITS.pushes + 1).fill(image('a'))),
     encode(nils(500_000)),
     encode(['get', { length: { toString: 1 } }]),
   ],
   run(input) {
-    const attempts = [decodeSyncRequest, decodeIds, decodeStatements]
+    const attempts = [PUSHES.request.decode, idList.decode, statementList.decode]
     for (const attempt of attempts.slice(0, -1)) {
       try {
         return attempt(input)
@@ -122,15 +115,16 @@ export const pushMessage: Target = {
         if (!(error instanceof FleetError)) throw error
       }
     }
-    return decodeStatements(input)
+    return statementList.decode(input)
   },
-  verify(value: PushSyncRequest | readonly never[]) {
-    if ('type' in value) assertSame('a question', value, decodeSyncRequest(encodeSyncRequest(value)))
+  verify(value: RequestOf<typeof PUSHES> | readonly never[]) {
+    if (value[0] === 'differ' || value[0] === 'get')
+      assertSame('a question', value, PUSHES.request.decode(PUSHES.request.encode(value)))
     else
       assertSame(
         'a list',
         [...value],
-        [...(isText(value) ? decodeIds(encodeIds(value)) : decodeStatements(encodeStatements(value)))],
+        [...(isText(value) ? idList.decode(idList.encode(value)) : statementList.decode(statementList.encode(value)))],
       )
   },
 }

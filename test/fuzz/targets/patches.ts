@@ -1,4 +1,4 @@
-import { openRequest, openResponse, readRequest, readResponse } from '../../../daemon/images/patches/wire.ts'
+import { OPEN, READ } from '../../../daemon/images/patches/wire.ts'
 import { applyIndexDelta, encodeIndexDelta, INDEX_ENTRY_BYTES, sha256 } from '../../../protocol/index.ts'
 import { applyImagePatch, decodeWindow, encodeWindow, makePatch, type VerifiedChunk } from '../../../rollout/index.ts'
 import { Broken, HOSTILE, type Target } from '../target.ts'
@@ -36,7 +36,7 @@ export const patchWindow: Target = {
   },
 }
 
-const MESSAGES = [openRequest, openResponse, readRequest, readResponse]
+const MESSAGES = [OPEN.request, OPEN.response, READ.request, READ.response]
 
 /** Fuzzes the decoders of patch transfer messages. The input's first byte selects the message type. */
 export const patchMessage: Target = {
@@ -45,10 +45,10 @@ export const patchMessage: Target = {
   refusals: ['corrupt', 'too-large'],
   seeds: () =>
     [
-      openRequest.encode({ image: REFS[0]!.digest, bases: [REFS[1]!.digest], scarce: true }),
-      openResponse.encode({ base: REFS[1]!.digest, relays: [] }),
-      readRequest.encode({ patch: 'a'.repeat(32), window: 1, offset: 0, length: 4_096 }),
-      readResponse.encode({ size: 9, targets: [0, 1], bytes: new Uint8Array(9) }),
+      OPEN.request.encode({ image: REFS[0]!.digest, bases: [REFS[1]!.digest], scarce: true }),
+      OPEN.response.encode({ base: REFS[1]!.digest, relays: [] }),
+      READ.request.encode({ patch: 'a'.repeat(32), window: 1, offset: 0, length: 4_096 }),
+      READ.response.encode({ size: 9, targets: [0, 1], bytes: new Uint8Array(9) }),
       ...HOSTILE.filter(input => input.byteLength < 512 * 1024),
     ].map((message, at) => Buffer.concat([Uint8Array.of(at), message])),
   run: input => MESSAGES[(input[0] ?? 0) % MESSAGES.length]!.decode(input.subarray(1)),

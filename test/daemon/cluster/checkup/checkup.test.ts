@@ -1,14 +1,24 @@
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { createCheckup } from '../../../../daemon/cluster/checkup/index.ts'
-import { answerOf, clockOf, serveCheckup } from '../../../../daemon/cluster/checkup/peer.ts'
-import type { RequestHandler } from '../../../../daemon/network/index.ts'
+import { CHECKUP, clockOf, serveCheckup } from '../../../../daemon/cluster/checkup/peer.ts'
+import type { Network, RequestHandler } from '../../../../daemon/network/index.ts'
 import { type Address, encode, FleetError, type Millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
 import { nodeId } from '../../api/http/fake/index.ts'
 
+const answerOf = CHECKUP.response.decode
 const ms = (value: number): Millis => value as Millis
 const [SELF, BETA, GAMMA] = [nodeId(), nodeId(), nodeId()]
 const at = (host: string): readonly Address[] => [`/ip4/${host}/tcp/7946` as Address]
+
+function checkupHandler(
+  tcpProbe: Network['tcpProbe'],
+  init: Omit<Parameters<typeof serveCheckup>[0], 'network'>,
+): RequestHandler {
+  const serve = vi.fn<Network['serve']>()
+  serveCheckup({ ...init, network: { serve, tcpProbe } })
+  return serve.mock.calls[0]![1]
+}
 
 test('measures clock offset to within half the round-trip time', () => {
   fc.assert(
@@ -42,13 +52,11 @@ test('rejects a malformed checkup reply', () => {
 test("rate-limits each peer's checkup requests, and probes the peer only at its advertised addresses", async () => {
   let time = 5_000
   const knocked: (readonly Address[])[] = []
-  const answer = serveCheckup({
-    network: {
-      async tcpProbe(addresses) {
-        knocked.push(addresses)
-        return 'refused'
-      },
-    },
+  const tcpProbe: Network['tcpProbe'] = async addresses => {
+    knocked.push(addresses)
+    return 'refused'
+  }
+  const answer = checkupHandler(tcpProbe, {
     addressesOf: node => (node === BETA ? at('192.0.2.2') : []),
     now: () => ms(time),
   })
@@ -116,7 +124,7 @@ test("consecutive checkups stay under a peer's rate limit, even if the first req
   onTestFinished(() => void vi.useRealTimers())
   const now = () => ms(Date.now())
   const tcpProbe = async () => 'open' as const
-  const peer = serveCheckup({ network: { tcpProbe }, addressesOf: () => [], now })
+  const peer = checkupHandler(tcpProbe, { addressesOf: () => [], now })
   const latencies = [900, 0]
   const checkup = createCheckup({
     network: {

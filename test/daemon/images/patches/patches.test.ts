@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { PatchContext } from '../../../../daemon/images/patches/context.ts'
 import { createPatches } from '../../../../daemon/images/patches/index.ts'
-import { openRequest, readResponse, SERVICE } from '../../../../daemon/images/patches/wire.ts'
+import { OPEN, READ } from '../../../../daemon/images/patches/wire.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { encodeIndex, millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
 import { openStore, type StoredImage } from '../../../../rollout/index.ts'
@@ -90,13 +90,13 @@ test('sends a patch to another zone only once, even if several hosts there reque
   const seed = await host([V1, V2])
   const far = [await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   // Delay requests to far[0] until the seed has replied to far[0]. On a real network, dialling causes this delay.
-  const relay = handlers.get(peerService(far[0]!.self, SERVICE.open))!
-  handlers.set(peerService(far[0]!.self, SERVICE.open), async (...args) => {
-    await expect.poll(() => requests, { interval: 1 }).toContain(SERVICE.read)
+  const relay = handlers.get(peerService(far[0]!.self, OPEN.service))!
+  handlers.set(peerService(far[0]!.self, OPEN.service), async (...args) => {
+    await expect.poll(() => requests, { interval: 1 }).toContain(READ.service)
     return relay(...args)
   })
   const first = fetches(far[0]!, seed)
-  await expect.poll(() => requests, { interval: 1 }).toContain(SERVICE.open)
+  await expect.poll(() => requests, { interval: 1 }).toContain(OPEN.service)
   expect(await Promise.all([first, fetches(far[1]!, seed), fetches(far[2]!, seed)])).toEqual([true, true, true])
   expect(seed.traffic.total().sent).toBe(far[0]!.traffic.total().received)
 })
@@ -111,35 +111,35 @@ test('computes a patch once and serves later requests from the cache', async () 
 test('fetches a patch from the original sender if the peer in the same zone can no longer relay it', async () => {
   const [seed, relay, site] = [await host([V1, V2]), await host([V1], { zone: 'b' }), await host([V1], { zone: 'b' })]
   await fetches(relay, seed)
-  handlers.delete(peerService(relay.self, SERVICE.read))
+  handlers.delete(peerService(relay.self, READ.service))
   expect(await fetches(site, seed)).toBe(true)
 })
 
 test('discards a corrupt patch without failing the download or relaying the patch', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
-  const read = handlers.get(peerService(seed.self, SERVICE.read))!
-  handlers.set(peerService(seed.self, SERVICE.read), async (...args) => {
-    const response = readResponse.decode(await read(...args))
-    if (typeof response === 'string') return readResponse.encode(response)
-    return readResponse.encode({ ...response, bytes: response.bytes.map(byte => (byte === 0x21 ? 0x22 : byte)) })
+  const read = handlers.get(peerService(seed.self, READ.service))!
+  handlers.set(peerService(seed.self, READ.service), async (...args) => {
+    const response = READ.response.decode(await read(...args))
+    if (typeof response === 'string') return READ.response.encode(response)
+    return READ.response.encode({ ...response, bytes: response.bytes.map(byte => (byte === 0x21 ? 0x22 : byte)) })
   })
   const before = site.store.bytes()
   expect(await fetches(site, seed)).toBe(false)
   expect(site.store.bytes()).toBe(before)
   const [base, image] = seed.images.map(({ digest }) => digest)
-  const open = handlers.get(peerService(site.self, SERVICE.open))!
+  const open = handlers.get(peerService(site.self, OPEN.service))!
   await expect(
-    open(seed.self, openRequest.encode({ image: image!, bases: [base!], scarce: true }), signal),
+    open(seed.self, OPEN.request.encode({ image: image!, bases: [base!], scarce: true }), signal),
   ).rejects.toThrow(/no patch/)
 })
 
 test('abandons a patch when the peer sends the same part twice', async () => {
   const [seed, site] = [await host([V1, V2]), await host([V1])]
-  const window = readResponse.encode({ size: 10 ** 6, targets: [0, 1], bytes: new Uint8Array() })
-  handlers.set(peerService(seed.self, SERVICE.read), () => window)
+  const window = READ.response.encode({ size: 10 ** 6, targets: [0, 1], bytes: new Uint8Array() })
+  handlers.set(peerService(seed.self, READ.service), () => window)
   await site.store.put((await seed.store.get(seed.images[1]!.index[0]!.digest))!)
   expect(await fetches(site, seed)).toBe(false)
-  expect(requests).toEqual([SERVICE.open, SERVICE.read, SERVICE.read])
+  expect(requests).toEqual([OPEN.service, READ.service, READ.service])
   expect(site.traffic.total().received).toBe(0)
 })
 
@@ -179,16 +179,16 @@ test('fetches even a small change as a patch when the sender is in another zone'
 test("a host does not offer a patch if it lacks the requester's version of the image", async () => {
   const [seed, site] = [await host([V2]), await host([V1])]
   expect(await fetches(site, seed)).toBe(false)
-  expect(requests).toEqual([SERVICE.open])
+  expect(requests).toEqual([OPEN.service])
 })
 
 test("rejects a peer's patch request when three patch computations are already pending", async () => {
   const seed = await host([1, 2, 3, 4, 5].map(at => text(2 * KIB, at)))
-  const open = handlers.get(peerService(seed.self, SERVICE.open))!
+  const open = handlers.get(peerService(seed.self, OPEN.service))!
   const asked = seed.images.slice(1).map(async ({ digest }) => {
     return open(
       nodeNumber(2),
-      openRequest.encode({ image: digest, bases: [seed.images[0]!.digest], scarce: true }),
+      OPEN.request.encode({ image: digest, bases: [seed.images[0]!.digest], scarce: true }),
       signal,
     )
   })
