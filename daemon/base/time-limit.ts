@@ -61,3 +61,31 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise
     else signal.addEventListener('abort', giveUp, { once: true })
   })
 }
+
+/** Like `unlessAborted`, but rejects on abort: with the result of `failure`, or else with the signal's reason. */
+export function untilAborted<T>(
+  work: Promise<T>,
+  signal: AbortSignal,
+  failure = (): unknown => signal.reason,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => reject(failure())
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', giveUp))
+    if (signal.aborted) giveUp()
+    else signal.addEventListener('abort', giveUp, { once: true })
+  })
+}
+
+/** Adds a callback to `waiting` until it is called or the signal is aborted, and resolves then. */
+export function untilCalled(waiting: Set<() => void>, signal: AbortSignal): Promise<void> {
+  return new Promise(resolve => {
+    if (signal.aborted) return resolve()
+    const end = (): void => {
+      waiting.delete(end)
+      signal.removeEventListener('abort', end)
+      resolve()
+    }
+    waiting.add(end)
+    signal.addEventListener('abort', end)
+  })
+}

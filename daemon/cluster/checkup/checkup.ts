@@ -1,4 +1,3 @@
-import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
 import {
@@ -14,7 +13,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { canCloseDescriptors } from '../../base/spawn.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, untilAborted } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
 
@@ -119,7 +118,13 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
     }
   }
 
-  return { run: signal => unlessAborted(examine, signal) }
+  return {
+    async run(signal) {
+      signal.throwIfAborted()
+      // An abort does not cancel the checks, which other callers may share.
+      return untilAborted(examine(), signal)
+    },
+  }
 }
 
 function ownUser(): NonNullable<CheckupReport['user']> {
@@ -129,20 +134,6 @@ function ownUser(): NonNullable<CheckupReport['user']> {
   } catch {
     // Containers often run with a uid that has no passwd entry.
     return { uid, name: `uid ${uid}` }
-  }
-}
-
-/** Stops waiting on abort without cancelling the work, which other callers may share. */
-async function unlessAborted<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
-  signal.throwIfAborted()
-  const over = new AbortController()
-  try {
-    return await Promise.race([
-      work(),
-      once(signal, 'abort', { signal: over.signal }).then(() => Promise.reject(signal.reason as Error)),
-    ])
-  } finally {
-    over.abort()
   }
 }
 

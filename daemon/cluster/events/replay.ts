@@ -1,5 +1,6 @@
 import type { BufferedEvent, EventsMachine } from '../../../membership/index.ts'
 import { FleetError } from '../../../protocol/index.ts'
+import { untilCalled } from '../../base/time-limit.ts'
 import type { UserEvent } from '../event-bus.ts'
 
 const BATCH_EVENTS = 64
@@ -50,7 +51,7 @@ export async function* replay(
     }
     if (next.length > 0) continue
     if (!follow) return
-    await more(source, at, signal)
+    if (source.durable() <= at) await untilCalled(source.listeners, signal)
   }
 }
 
@@ -59,22 +60,9 @@ export async function* replay(
  * until it has received them from its peers.
  */
 export async function* history(source: ReplaySource, signal: AbortSignal): AsyncGenerator<UserEvent> {
-  while (!source.hasHistory() && !signal.aborted) await more(source, source.durable(), signal)
+  while (!source.hasHistory() && !signal.aborted) await untilCalled(source.listeners, signal)
   const past = source.buffer.after(source.buffer.oldest() - 1, Number.MAX_SAFE_INTEGER).filter(kept => !kept.told)
   for (const kept of past) if (!signal.aborted) yield source.view(kept)
-}
-
-function more({ listeners, durable }: ReplaySource, at: number, signal: AbortSignal): Promise<void> {
-  return new Promise(done => {
-    const finish = (): void => {
-      listeners.delete(finish)
-      signal.removeEventListener('abort', finish)
-      done()
-    }
-    listeners.add(finish)
-    signal.addEventListener('abort', finish)
-    if (signal.aborted || durable() > at) finish()
-  })
 }
 
 function forgotten(cursor: number, oldest: number): FleetError {

@@ -17,7 +17,7 @@ import {
   sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Network } from '../../network/index.ts'
 import { BYTES, defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
@@ -195,14 +195,7 @@ export async function createEvidence(init: {
     async copied(timeoutMs) {
       if (lacking.size === 0) return
       offer()
-      let timer: NodeJS.Timeout | undefined
-      await Promise.race([
-        offering,
-        new Promise<void>(done => {
-          timer = setTimeout(done, timeoutMs)
-        }),
-      ])
-      clearTimeout(timer)
+      await unlessAborted(offering!, timeLimit(timeoutMs))
     },
     async list(node, signal) {
       const all = [...(await everywhere(signal)).values()]

@@ -1,4 +1,5 @@
 import type { Digest, NodeId } from '../../../protocol/index.ts'
+import { untilCalled } from '../../base/time-limit.ts'
 
 /** The maximum size of a patch. A larger patch is cut off, and the rest of the image is fetched as chunks. */
 export const MAX_PATCH_BYTES = 16 * 1024 * 1024
@@ -86,16 +87,6 @@ function growingPatch(image: Digest, onGrown: (bytes: number) => void): CachedPa
   const wakeReaders = (): void => {
     for (const wake of waiting) wake()
   }
-  const changed = (signal: AbortSignal): Promise<void> =>
-    new Promise(resolve => {
-      const wake = (): void => {
-        waiting.delete(wake)
-        signal.removeEventListener('abort', wake)
-        resolve()
-      }
-      waiting.add(wake)
-      signal.addEventListener('abort', wake)
-    })
   return {
     image,
     readers: new Set(),
@@ -118,7 +109,8 @@ function growingPatch(image: Digest, onGrown: (bytes: number) => void): CachedPa
       wakeReaders()
     },
     async window(at, signal) {
-      while (at >= windows.length && !isComplete && !signal.aborted && !dropping.signal.aborted) await changed(signal)
+      while (at >= windows.length && !isComplete && !signal.aborted && !dropping.signal.aborted)
+        await untilCalled(waiting, signal)
       return windows[at] ?? (isComplete ? 'end' : 'pending')
     },
   }

@@ -1,4 +1,5 @@
 import { FleetError } from '../../../protocol/index.ts'
+import { untilAborted } from '../../base/time-limit.ts'
 
 /**
  * Runs a task once on behalf of all concurrent callers. The task keeps running while at least one caller is waiting.
@@ -47,7 +48,7 @@ export function createSingleFlight<Result, Progress>(stopping: AbortSignal): Sin
       const mine = running
       mine.users += 1
       if (onProgress !== undefined) mine.listeners.add(onProgress)
-      return untilAborted(mine.promise, signal).finally(() => {
+      return untilAborted(mine.promise, signal, cancelled).finally(() => {
         mine.users -= 1
         if (onProgress !== undefined) mine.listeners.delete(onProgress)
         if (mine.users > 0) return
@@ -61,11 +62,4 @@ export function createSingleFlight<Result, Progress>(stopping: AbortSignal): Sin
   }
 }
 
-function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const aborted = (): void => reject(new FleetError('timeout', 'image fetch cancelled; downloaded chunks are kept'))
-    if (signal.aborted) return aborted()
-    signal.addEventListener('abort', aborted, { once: true })
-    promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', aborted))
-  })
-}
+const cancelled = (): FleetError => new FleetError('timeout', 'image fetch cancelled; downloaded chunks are kept')

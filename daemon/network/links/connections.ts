@@ -8,7 +8,7 @@ import { DialError } from '../network.ts'
 import { HOP_PROTOCOL, type RelayedAddress, type Relaying } from '../relay/index.ts'
 import { hasRequests } from '../rpc/rpc.ts'
 import { CHANNEL_PROTOCOL } from '../streams/channels.ts'
-import { dial, untilAborted } from './dial.ts'
+import { dial, untilCancelled } from './dial.ts'
 import type { Links } from './links.ts'
 import { isDeadAfterTimeout } from './silence.ts'
 
@@ -63,7 +63,7 @@ export function createConnections(init: ConnectionsInit): Connections {
       const other = dialing.get(node)
       // Share a dial in progress only if it covers all of these addresses, since the node may have moved meanwhile.
       if (other === undefined || at.some(address => !other.at.includes(address))) break
-      await untilAborted(Promise.allSettled([other.attempt]), signal)
+      await untilCancelled(Promise.allSettled([other.attempt]), signal)
     }
     const existing = have()
     if (existing !== undefined) return existing
@@ -81,7 +81,7 @@ export function createConnections(init: ConnectionsInit): Connections {
       .finally(() => {
         if (dialing.get(node) === mine) dialing.delete(node)
       })
-    return untilAborted(attempt, signal)
+    return untilCancelled(attempt, signal)
   }
 
   /** Dials a node through a relay, connecting to the relay first if needed. */
@@ -113,7 +113,7 @@ export function createConnections(init: ConnectionsInit): Connections {
       const before = new Set(node === undefined ? [] : sessions.of(node))
       const session = await sessionWith(node, at, signal)
       try {
-        await untilAborted(links.open(session), signal)
+        await untilCancelled(links.open(session), signal)
         return session.peer
       } catch (cause) {
         if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause })

@@ -3,7 +3,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import type { Libp2p } from 'libp2p'
 import { type Address, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
-import { pause, timeLimit } from '../../base/time-limit.ts'
+import { pause, timeLimit, untilAborted } from '../../base/time-limit.ts'
 import { addressOf, type Endpoint } from '../addresses/address.ts'
 import { type FindEndpoints, inDialOrder } from '../addresses/peer-endpoints.ts'
 import { tcpProbe } from '../addresses/tcp-probe.ts'
@@ -37,7 +37,7 @@ export async function dial(
   signal: AbortSignal,
 ): Promise<Session> {
   const given = addresses.slice(0, LIMITS.addresses)
-  const found = await untilAborted(dialer.endpointsOf(given), signal)
+  const found = await untilCancelled(dialer.endpointsOf(given), signal)
   const endpoints = inDialOrder(found)
   const relays =
     node === undefined || dialer.through === undefined ? [] : given.flatMap(each => parseRelayed(each) ?? [])
@@ -184,7 +184,7 @@ async function attempt(
       if (older.connection !== connection) void connection.close().catch(() => {})
       return older
     }
-    return await untilAborted(sessions.admitted(connection), signal)
+    return await untilCancelled(sessions.admitted(connection), signal)
   } catch (error) {
     connection?.abort(new Error('dial failed'))
     if (limit.aborted) throw new DialError('timeout', `${address} did not answer in ${LIMITS.admission / 1000} s`)
@@ -219,14 +219,8 @@ export async function canDialBack(
 }
 
 /** Rejects with DialError `aborted` when `signal` aborts. The promise itself is not cancelled. */
-export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const abort = () => reject(new DialError('aborted', 'the dial was cancelled'))
-    if (signal.aborted) abort()
-    signal.addEventListener('abort', abort, { once: true })
-    promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
-  })
-}
+export const untilCancelled = <T>(promise: Promise<T>, signal: AbortSignal): Promise<T> =>
+  untilAborted(promise, signal, () => new DialError('aborted', 'the dial was cancelled'))
 
 function toDialError(error: unknown, address?: Address): DialError {
   if (error instanceof DialError) return error

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Session, Sessions } from '../admission/sessions.ts'
 import { type Frames, frames, nextFrame } from '../streams/frames.ts'
 import { answerOpen } from './simultaneous-open.ts'
@@ -250,7 +250,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       events.down(session, 'closed')
       over.send(GOODBYE).catch(() => {})
       void over.end()
-      await closedWithin(GOODBYE_TIMEOUT_MS, session)
+      await pause(GOODBYE_TIMEOUT_MS, session.closed)
       session.close()
     },
   }
@@ -273,17 +273,4 @@ export function parseAnswer(frame: Uint8Array | undefined): boolean {
   if (typeof accepted !== 'boolean')
     throw new FleetError('corrupt', 'the peer sent a malformed response to a request to open a membership link')
   return accepted
-}
-
-function closedWithin(ms: number, { closed }: Session): Promise<void> {
-  return new Promise(resolve => {
-    const done = () => {
-      clearTimeout(timer)
-      closed.removeEventListener('abort', done)
-      resolve()
-    }
-    const timer = setTimeout(done, ms)
-    closed.addEventListener('abort', done)
-    if (closed.aborted) done()
-  })
 }
