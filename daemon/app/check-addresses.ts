@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { type Endpoint, FleetError, parseEndpoint } from '../../protocol/index.ts'
 import { assertSocketPath, isUnix } from '../api/http/listen.ts'
@@ -67,12 +68,10 @@ async function ownAddress({ setting, host, port }: Listener): Promise<string> {
   return address
 }
 
-function bindBriefly(host: string, port: number): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const server = createServer(socket => socket.destroy()).once('error', reject)
-    server.listen({ host, port }, () => {
-      const { address } = server.address() as AddressInfo
-      server.close(() => resolve(address))
-    })
-  })
+async function bindBriefly(host: string, port: number): Promise<string> {
+  const server = createServer(socket => socket.destroy())
+  await once(server.listen({ host, port }), 'listening')
+  const { address } = server.address() as AddressInfo
+  await once(server.close(), 'close')
+  return address
 }

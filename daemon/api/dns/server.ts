@@ -2,10 +2,10 @@ import { createSocket, type RemoteInfo } from 'node:dgram'
 import { once } from 'node:events'
 import { type AddressInfo, createServer, isIPv6, type Socket } from 'node:net'
 import type { Logger } from 'pino'
-import { FleetError } from '../../../protocol/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
 import { isLoopback } from '../../network/addresses/address.ts'
 import { endpointOf, isLocalHost, parseAddress } from '../../network/index.ts'
+import { listenError } from '../http/listen.ts'
 import { MAX_QUERY_BYTES } from './packets.ts'
 import { createRateLimiter } from './rate-limit.ts'
 import { createResponder, type ResponderInit } from './responder.ts'
@@ -62,7 +62,9 @@ export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns
     serve(socket, packet => reply(packet, 'tcp', socket.remoteAddress)).catch(() => socket.destroy())
   })
   server.maxConnections = connectionLimit(TCP.connections)
-  await listening(address, server, done => server.listen({ host, port }, done))
+  await once(server.listen({ host, port }), 'listening').catch(error => {
+    throw listenError('DNS', address, '--dns', error)
+  })
   server.on('error', error => log.error({ err: error }, 'DNS server (TCP) failed'))
   const bound = (server.address() as AddressInfo).port
 
@@ -72,47 +74,19 @@ export async function createDns({ address, log, ...init }: DnsInit): Promise<Dns
     // Send errors are ignored; the resolver retries.
     if (made !== undefined && server.listening) udp.send(made, toPort, to, () => undefined)
   })
-  try {
-    await listening(address, udp, done => udp.bind({ port: bound, address: host }, done))
-  } catch (error) {
+  await once(udp.bind({ port: bound, address: host }), 'listening').catch(error => {
     server.close()
-    throw error
-  }
+    throw listenError('DNS', address, '--dns', error)
+  })
   udp.on('error', error => log.error({ err: error }, 'DNS server (UDP) failed'))
   return {
     address: `${isIPv6(host) ? `[${host}]` : host}:${bound}`,
     async close() {
-      const closed = Promise.all([
-        new Promise<void>(done => void server.close(() => done())),
-        new Promise<void>(done => void udp.close(done)),
-      ])
+      const closed = Promise.all([once(server.close(), 'close'), once(udp.close(), 'close')])
       for (const socket of sockets) socket.destroy()
       await closed
     },
   }
-}
-
-interface Listener {
-  once(event: 'error', listener: (error: Error) => void): unknown
-  off(event: 'error', listener: (error: Error) => void): unknown
-}
-
-function listening(address: string, listener: Listener, start: (done: () => void) => unknown): Promise<void> {
-  return new Promise((done, fail) => {
-    const failed = (error: Error): void =>
-      fail(
-        new FleetError(
-          'unavailable',
-          `cannot listen for DNS on ${address}: ${error.message}; choose a different address with --dns`,
-          { cause: error },
-        ),
-      )
-    listener.once('error', failed)
-    start(() => {
-      listener.off('error', failed)
-      done()
-    })
-  })
 }
 
 /** Answers the queries on one TCP connection in order. Each has a two-byte length prefix (RFC 1035, 4.2.2). */

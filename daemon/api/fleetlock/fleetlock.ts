@@ -14,6 +14,7 @@ import { connectionLimit } from '../../base/descriptors.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Reboots } from '../../rollout/index.ts'
 import { assertNotFromAPage, loadFastify } from '../http/index.ts'
+import { listenError } from '../http/listen.ts'
 
 const MAX_BODY_BYTES = 4 * 1024
 /** The time limit for a request. It is below clients' own timeouts, so a client gets an explicit error and retries. */
@@ -92,15 +93,9 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
     app,
     async listen(address) {
       const endpoint = splitHostPort(address)!
-      try {
-        await app.listen({ ...endpoint })
-      } catch (error) {
-        throw new FleetError(
-          'unavailable',
-          `cannot listen for FleetLock clients on ${address}: ${(error as Error).message}; choose a different address with --fleetlock`,
-          { cause: error },
-        )
-      }
+      await app.listen({ ...endpoint }).catch(error => {
+        throw listenError('FleetLock clients', address, '--fleetlock', error)
+      })
       const { port } = app.server.address() as { port: number }
       return formatEndpoint({ ...endpoint, port })
     },

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { chmod, lstat, unlink } from 'node:fs/promises'
 import { type AddressInfo, connect, type Server } from 'node:net'
 import { FleetError, formatEndpoint, splitHostPort } from '../../../protocol/index.ts'
@@ -36,7 +37,7 @@ async function listenTcp(server: Server, address: string, flag: string, guarded:
       `${address} is not a valid address for ${flag}; use ${flag === '--api' ? 'unix:PATH, or ' : ''}HOST:PORT${guarded ? '' : ' on loopback'}`,
     )
   }
-  await started(server, address, flag, () => server.listen(endpoint))
+  await started(server.listen(endpoint), address, flag)
   return formatEndpoint({ ...endpoint, port: (server.address() as AddressInfo).port })
 }
 
@@ -56,15 +57,14 @@ async function listenUnix(server: Server, path: string): Promise<string> {
   await assertSocketPath(path)
   await removeStale(path)
   // listen() binds synchronously, so with this umask the socket is never open to other users.
-  await started(server, `unix:${path}`, '--api', () => {
-    // Use no stricter umask than 077: it is process-wide, and files being unpacked meanwhile need their execute bits.
-    const mask = process.umask(0o077)
-    try {
-      server.listen(path)
-    } finally {
-      process.umask(mask)
-    }
-  })
+  // Use no stricter umask than 077: it is process-wide, and files being unpacked meanwhile need their execute bits.
+  const mask = process.umask(0o077)
+  try {
+    server.listen(path)
+  } finally {
+    process.umask(mask)
+  }
+  await started(server, `unix:${path}`, '--api')
   await chmod(path, 0o600)
   return `unix:${path}`
 }
@@ -104,21 +104,19 @@ function answers(path: string): Promise<boolean> {
   })
 }
 
-function started(server: Server, address: string, flag: string, listen: () => void): Promise<void> {
-  return new Promise((done, fail) => {
-    const onError = (error: NodeJS.ErrnoException): void => {
-      server.off('listening', onListening)
-      fail(new FleetError('unavailable', `cannot listen on ${address}: ${reasonOf(error, flag)}`, { cause: error }))
-    }
-    const onListening = (): void => {
-      server.off('error', onError)
-      done()
-    }
-    server.once('error', onError)
-    server.once('listening', onListening)
-    listen()
+async function started(server: Server, address: string, flag: string): Promise<void> {
+  await once(server, 'listening').catch(error => {
+    throw new FleetError('unavailable', `cannot listen on ${address}: ${reasonOf(error, flag)}`, { cause: error })
   })
 }
+
+/** The error of a server for `clients` whose address, set with `flag`, cannot be bound. */
+export const listenError = (clients: string, address: string, flag: string, cause: Error): FleetError =>
+  new FleetError(
+    'unavailable',
+    `cannot listen for ${clients} on ${address}: ${cause.message}; choose a different address with ${flag}`,
+    { cause },
+  )
 
 function reasonOf(error: NodeJS.ErrnoException, flag: string): string {
   switch (error.code) {

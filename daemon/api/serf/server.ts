@@ -1,8 +1,8 @@
-import { setMaxListeners } from 'node:events'
+import { once, setMaxListeners } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import type { Logger } from 'pino'
-import { FleetError } from '../../../protocol/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
+import { listenError } from '../http/listen.ts'
 import type { SerfBackend } from './backend.ts'
 import { SERF_LIMITS } from './limits.ts'
 import { serve } from './session.ts'
@@ -40,17 +40,8 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
   server.on('drop', () =>
     log.debug(`rejected a Serf client: the limit of ${server.maxConnections} connections is reached`),
   )
-  await new Promise<void>((done, fail) => {
-    server.once('error', error =>
-      fail(
-        new FleetError(
-          'unavailable',
-          `cannot listen for Serf clients on ${host}:${port}: ${error.message}; choose a different address with --serf-rpc`,
-          { cause: error },
-        ),
-      ),
-    )
-    server.listen({ host, port }, () => done())
+  await once(server.listen({ host, port }), 'listening').catch(error => {
+    throw listenError('Serf clients', `${host}:${port}`, '--serf-rpc', error)
   })
   server.on('error', error => log.error({ err: error }, 'Serf RPC server failed'))
   const bound = server.address() as AddressInfo
