@@ -1,5 +1,5 @@
 import { createTokenBucket, type TokenBucket } from '../../membership/index.ts'
-import { type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
+import { type Millis, type NodeId, setRecent, toFleetError } from '../../protocol/index.ts'
 import type { GossipVerdict } from '../network/index.ts'
 
 /**
@@ -19,9 +19,6 @@ export function createAuthorRateLimiter(rate: Readonly<Record<'perSecond' | 'bur
   const buckets = new Map<NodeId, TokenBucket>()
   return (author: NodeId, now: Millis): boolean => {
     const bucket = buckets.get(author) ?? createTokenBucket(rate.perSecond, rate.burst)
-    buckets.delete(author)
-    if (buckets.size >= rate.authors) buckets.delete(buckets.keys().next().value!)
-    buckets.set(author, bucket)
-    return bucket.take(now, 1)
+    return setRecent(buckets, author, bucket, rate.authors).take(now, 1)
   }
 }

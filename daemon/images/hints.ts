@@ -1,4 +1,4 @@
-import { capabilitiesOf, type Digest, fields, isReachable, type NodeId } from '../../protocol/index.ts'
+import { capabilitiesOf, type Digest, fields, isReachable, type NodeId, setRecent } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { defineRpc, EMPTY, message } from '../network/rpc/define.ts'
@@ -28,14 +28,6 @@ export interface ImageHints {
   holders(image: Digest): NodeId[]
 }
 
-/** Sets a map entry, and evicts the oldest entry if the map then has more than `most`. */
-function remember<K, V>(map: Map<K, V>, key: K, value: V, most: number): V {
-  map.delete(key)
-  map.set(key, value)
-  if (map.size > most) map.delete(map.keys().next().value!)
-  return value
-}
-
 export function createImageHints(node: Pick<NodeContext, 'network' | 'directory' | 'labels' | 'now'>): ImageHints {
   const { network, directory, labels, now } = node
   const told = new Map<Digest, true>()
@@ -44,13 +36,13 @@ export function createImageHints(node: Pick<NodeContext, 'network' | 'directory'
   const hasHinted = (peer: NodeId, image: Digest): boolean => (heard.get(peer)?.get(image) ?? 0) > now()
 
   HINT.serve(network, (image, from) => {
-    remember(remember(heard, from, heard.get(from) ?? new Map(), MAX_PEERS), image, now() + HINT_MS, MAX_IMAGES)
+    setRecent(setRecent(heard, from, heard.get(from) ?? new Map(), MAX_PEERS), image, now() + HINT_MS, MAX_IMAGES)
   })
 
   return {
     tell(image) {
       if (told.has(image)) return
-      remember(told, image, true, MAX_IMAGES)
+      setRecent(told, image, true, MAX_IMAGES)
       for (const peer of network.links()) {
         const member = directory.find(peer)
         if (member?.group !== labels().group || !isReachable(member) || !capabilitiesOf(member).takesImageHints)

@@ -6,6 +6,7 @@ import {
   isSane,
   type NodeId,
   type Random,
+  setRecent,
 } from '../../protocol/index.ts'
 
 // Vivaldi (Dabek et al., SIGCOMM 2004) with the latency filter and gravity of Ledlie, Gardner and Seltzer (NSDI 2007)
@@ -77,9 +78,7 @@ export function createCoordinates(random: Random): Coordinates {
   /** The median of the peer's last few samples, which filters out one-off delays. */
   const filtered = (peer: NodeId, rtt: number): number => {
     const samples = [...(recent.get(peer) ?? []), rtt].slice(-FILTER_SAMPLES)
-    recent.delete(peer)
-    recent.set(peer, samples)
-    if (recent.size > MAX_PEERS) recent.delete(recent.keys().next().value!)
+    setRecent(recent, peer, samples, MAX_PEERS)
     return samples.toSorted((a, b) => a - b)[Math.floor(samples.length / 2)]!
   }
 

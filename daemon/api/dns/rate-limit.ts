@@ -1,5 +1,6 @@
 import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
+import { setRecent } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
 import { isLoopback } from '../../network/addresses/address.ts'
 
@@ -24,11 +25,7 @@ export function createRateLimiter({ each, all, maxClients }: DnsRateLimits): {
 
   const bucketOf = (client: string): TokenBucket => {
     const found = buckets.get(client) ?? createTokenBucket(each.perSecond, each.burst)
-    // A Map iterates in insertion order. Move this client to the end, so that the first key is the least recently used.
-    buckets.delete(client)
-    buckets.set(client, found)
-    if (buckets.size > maxClients) buckets.delete(buckets.keys().next().value!)
-    return found
+    return setRecent(buckets, client, found, maxClients)
   }
 
   return {

@@ -2,7 +2,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Logger } from 'pino'
 import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, setRecent } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
 import type { Access } from './access.ts'
 
@@ -26,10 +26,7 @@ export function createTokenCheck(
     bucket.take(now(), 1)
     if (bucket.readyAt(now(), 1) > now())
       log.warn({ asker }, `too many wrong API tokens from ${asker}; rate limiting this client`)
-    // A Map iterates in insertion order. Move this client to the end, so that the first key is the least recently used.
-    wrong.delete(asker)
-    wrong.set(asker, bucket)
-    if (wrong.size > MAX_CLIENTS) wrong.delete(wrong.keys().next().value!)
+    setRecent(wrong, asker, bucket, MAX_CLIENTS)
   }
 
   return request => {

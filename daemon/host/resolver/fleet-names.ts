@@ -2,6 +2,7 @@ import { Agent, get } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DnsResponse } from '../../../protocol/api/index.ts'
+import { setRecent } from '../../../protocol/index.ts'
 import { addressedTo, cacheKeyOf, failure, hasAnswers, hasQuestion, type Query, RCODE } from './messages.ts'
 
 /** How long a response is cached, so that a repeated query reaches the daemon at most ten times a second. */
@@ -32,10 +33,7 @@ export class FleetNames {
     if (response === undefined) return failure(query, RCODE.failed)
     // Do not cache the error for a malformed query, because valid queries may have the same cache key.
     if (!hasQuestion(response)) return addressedTo(query, response)
-    // Reinsert the key to move it to the end of the Map, so that the first key is the least recently used.
-    this.responses.delete(key)
-    this.responses.set(key, { at: performance.now(), response })
-    if (this.responses.size > MAX_RESPONSES) this.responses.delete(this.responses.keys().next().value!)
+    setRecent(this.responses, key, { at: performance.now(), response }, MAX_RESPONSES)
     return addressedTo(query, response)
   }
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { backoffMs, fields, hostProgressSchema, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { backoffMs, fields, hostProgressSchema, LIMITS, type NodeId, setRecent } from '../../../protocol/index.ts'
 import { untilNextSecondMs } from '../../base/every.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
@@ -168,9 +168,8 @@ function serveSubscribers(network: Network, reportOf: (layer: string) => LayerPr
   SUBSCRIBE.serve(network, (layer, node) => {
     const key = `${node} ${layer}`
     const [sent, sentAt] = [reportOf(layer), performance.now()]
-    subscribers.delete(key)
-    subscribers.set(key, { node, layer, until: sentAt + LEASE_MS, sent, sentAt, isSending: false })
-    if (subscribers.size > MAX_SUBSCRIPTIONS) subscribers.delete(subscribers.keys().next().value!)
+    const subscriber: Subscriber = { node, layer, until: sentAt + LEASE_MS, sent, sentAt, isSending: false }
+    setRecent(subscribers, key, subscriber, MAX_SUBSCRIPTIONS)
     if (timer === undefined) timer = setTimeout(check, untilNextSecondMs()).unref()
     return { ...sent, seq: ++seq }
   })
