@@ -10,7 +10,7 @@
 //   coordinates/   Vivaldi network coordinates
 //   events/, queries/   user events and queries, as machines of their own
 
-export { COALESCE, type CoalescePeriods, type Coalescer, createCoalescer, lastOfMember } from './coalesce.ts'
+export { COALESCE, type CoalescePeriods, createCoalescer, lastOfMember } from './coalesce.ts'
 export { rttBetween } from './coordinates/vivaldi.ts'
 export { suspicionTimeout } from './detector/suspect-to-failed.ts'
 export * from './events/index.ts'
@@ -21,10 +21,7 @@ export {
   createInbox,
   createOutbox,
   defaultTimeout,
-  type Filters,
-  type FilterTarget,
   type Inbox,
-  type Outbox,
   passes,
   type QueryOrigin,
   type Totals,
@@ -32,8 +29,7 @@ export {
 export type { DeviceSnapshot } from './state/devices.ts'
 export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './state/frames.ts'
 export type { MemberSnapshot, Status } from './state/members.ts'
-export { createNodeIndex, type NodeIndex } from './state/node-index.ts'
-export type { TcpProbeResult } from './state/suspicion-cause.ts'
+export { createNodeIndex } from './state/node-index.ts'
 export type {
   MemberEvent,
   Membership,

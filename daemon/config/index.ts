@@ -1,5 +1,5 @@
 // Loads and validates the daemon's configuration. Precedence, highest first: flags, environment, files, defaults. An
 // error gives the location, the value found and the value expected. Nothing here starts or connects to anything.
-export { type LoadedConfig, loadConfig } from './load.ts'
-export { type ConfigChanges, changedTags, changesBetween } from './reload.ts'
+export { loadConfig } from './load.ts'
+export { changesBetween } from './reload.ts'
 export { type Config, DEFAULT_LABELS, defaultDataDir } from './schema.ts'

@@ -6,18 +6,9 @@ export { estimateTransfer } from './estimate.ts'
 export { createHolders, type Holders } from './holders.ts'
 export { createImages } from './images.ts'
 export { lastOfRepacked } from './legacy/repacked.ts'
-export { openPins, type Pins } from './pins.ts'
+export { openPins } from './pins.ts'
 export { createRetention, type Retention, type RetentionReason } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'
 export { createSpareCopies, type SpareCopies } from './spare-copies.ts'
-export { createThrottles, type Throttles } from './transfer/limits.ts'
-export type { PeerTraffic } from './transfer/traffic.ts'
-export type {
-  ImageContent,
-  ImageFetcher,
-  ImageFetchProgress,
-  ImageIntake,
-  ImageLookup,
-  Images,
-  TransferStats,
-} from './types.ts'
+export { createThrottles } from './transfer/limits.ts'
+export type { Images } from './types.ts'

@@ -1,18 +1,9 @@
 // User events: delivered once per node in causal order, buffered for replay, and synced to neighbours that lack them.
 // This module is a pure state machine that takes verified events, and may import only protocol/. Its adapter,
 // daemon/cluster/events, writes each event to disk before announcing it.
-export { BUFFER, type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
-export { decodeEventFrame, encodeEventFrame, isEventFrame } from './frames.ts'
-export { compareEvents } from './gaps.ts'
+export { type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
+export { isEventFrame } from './frames.ts'
 export { restore } from './log.ts'
 export { createEvents, type EventsMachine } from './machine.ts'
-export { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
-export {
-  type EventsEffect,
-  type EventsInput,
-  type EventsMachineInit,
-  type EventsState,
-  type EventVerdict,
-  type JournaledEffect,
-  NO_EVENTS,
-} from './types.ts'
+export { createEventRateLimiter } from './rate-limit.ts'
+export { type EventsEffect, type EventsInput, type EventsState, type JournaledEffect, NO_EVENTS } from './types.ts'

@@ -1,4 +1,4 @@
 // The web page's server (--web). It serves the built page and forwards an allowlist of routes to the API: reads, and
 // submissions of signed statements. App output and settings are hidden from users who cannot open the API socket. Most
 // of the server is loaded on the first request, because most daemons never get one.
-export { DEFAULT_WEB, serveWeb, type Web } from './web.ts'
+export { serveWeb, type Web } from './web.ts'

@@ -2,7 +2,7 @@
 // ../fleetd.ts starts and stops the parts.
 
 export { createCluster } from './cluster.ts'
-export { createDaemonContext, type DaemonContext } from './context.ts'
+export { createDaemonContext } from './context.ts'
 export { wireHandlers } from './handlers.ts'
 export { createHost } from './host.ts'
 export { createImageServices } from './images.ts'

@@ -10,4 +10,4 @@ export { bootId, identify, isAlive, type ProcessIdentity } from './process-ident
 export { readRecord } from './record.ts'
 export { APP_DATA, LAYERS, share, shareWithPrograms } from './sharing.ts'
 export { PLAIN_FILES, type SparedFiles } from './spares.ts'
-export type { FleetState, Stores } from './stores.ts'
+export type { Stores } from './stores.ts'

@@ -2,7 +2,6 @@
 // The entry format and its checks are in protocol/audit, and head retention in rollout/audit. Callers decide what to
 // log.
 export { type Audit, type AuditWriter, type NewAuditEntry, openAudit } from './audit.ts'
-export { type Auditor, createAuditor, type VerifiedLog } from './auditor.ts'
+export { type Auditor, createAuditor } from './auditor.ts'
 export { auditRefusals, lastAudited } from './deduplication.ts'
-export type { AuditPosition } from './segments.ts'
 export { createWitness, type Witness } from './witness.ts'

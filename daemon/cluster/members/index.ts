@@ -2,12 +2,4 @@
 // statement is verified here before the machine sees it. For documents, the only check here is that their signatures
 // are authorized.
 
-export type { MemberLookup } from './lookup.ts'
-export {
-  createMembers,
-  type DocumentGossip,
-  type LocalMember,
-  type MemberReader,
-  type Members,
-  RECONNECT_MS,
-} from './members.ts'
+export { createMembers, type LocalMember, type MemberReader, type Members, RECONNECT_MS } from './members.ts'

@@ -3,11 +3,4 @@
 // store.
 
 export { assertRoomForPolicy, assertRoomForRevocation } from './capacity.ts'
-export {
-  applyInviteLabels,
-  createTrust,
-  type NodeLabels,
-  type StoredMembership,
-  type Trust,
-  type TrustStore,
-} from './trust.ts'
+export { applyInviteLabels, createTrust, type NodeLabels, type StoredMembership, type Trust } from './trust.ts'

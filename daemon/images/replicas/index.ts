@@ -2,5 +2,4 @@
 // Each node computes by itself whether it is a holder (rollout/swarm/replicas) and downloads through the swarm.
 
 export { createReplicaOrders, type ReplicaOrders } from './orders.ts'
-export type { ReplicaStatus } from './placement.ts'
 export { createReplicator, type Replicator } from './replicator.ts'

@@ -1,3 +1,2 @@
 // Bulk data channels over TLS connections that share libp2p's port.
 export { type Bulk, createBulk } from './bulk.ts'
-export { sharedPort } from './port-multiplexer.ts'
