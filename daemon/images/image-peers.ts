@@ -3,26 +3,13 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import { needsRelay } from '../network/index.ts'
 import { type Distance, distanceBetween } from './distance.ts'
 import type { ImageHints } from './hints.ts'
-
-/** What image transfer needs to know about other members. */
-export interface TransferPeers {
-  /** The reachable members that advertise the image or hold a replica of it. */
-  providers(image: Digest): NodeId[]
-  /** Whether the peer has the whole image. */
-  isSeed(peer: NodeId, image: Digest): boolean
-  /** Whether the peer is in this node's zone or, if no zones are set, at the same site. True for an unknown peer. */
-  isNear(peer: NodeId): boolean
-  /** Whether this node and the peer are behind different NATs. */
-  isRemote(peer: NodeId): boolean
-  knowsPatches(peer: NodeId): boolean
-  groupSize(): number
-}
+import type { ImageProviders } from './types.ts'
 
 export const imagePeersOf = (
   { network, directory, labels }: NodeContext,
   replicaHolders: (image: Digest) => readonly NodeId[],
   hints: Pick<ImageHints, 'holders'>,
-): TransferPeers => ({
+): ImageProviders => ({
   providers(image) {
     const holders = [...replicaHolders(image), ...hints.holders(image)]
     return directory

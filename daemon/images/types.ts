@@ -118,11 +118,11 @@ export interface Images extends ImageIntake, ImageLookup, ImageFetcher, ImageCon
 
 /** What the image service needs to know about other members. */
 export interface ImageProviders {
-  /** Members that have an image or are fetching it. */
+  /** The reachable members that have an image or are fetching it. */
   readonly providers: (image: Digest) => readonly NodeId[]
   /** Whether a member claims to have the complete image. */
   readonly isSeed: (peer: NodeId, image: Digest) => boolean
-  /** Whether a peer is in this node's zone. */
+  /** Whether a peer is in this node's zone or, if no zones are set, at the same site. True for an unknown peer. */
   readonly isNear: (peer: NodeId) => boolean
   /** Whether this node and a peer are behind different NATs. Default: false. */
   readonly isRemote?: ((peer: NodeId) => boolean) | undefined

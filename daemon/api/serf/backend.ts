@@ -1,14 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { Millis } from '../../../protocol/index.ts'
+import type { Coordinate, Millis } from '../../../protocol/index.ts'
 import type { BusEvent } from '../../cluster/event-bus.ts'
-
-/** A Vivaldi network coordinate, in seconds. */
-export interface SerfCoordinate {
-  readonly vector: readonly number[]
-  readonly error: number
-  readonly adjustment: number
-  readonly height: number
-}
 
 export interface SerfQuery {
   readonly name: string
@@ -62,7 +54,7 @@ export interface SerfBackend {
    */
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */
-  coordinate(node: string): SerfCoordinate | undefined
+  coordinate(node: string): Coordinate | undefined
   listen(listener: (event: BusEvent) => void): () => void
   /** Subscribes to the daemon's log at this level and above. */
   logs(level: SerfLogLevel, listener: (line: SerfLogLine) => void): () => void

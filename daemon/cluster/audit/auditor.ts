@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import { createTokenBucket } from '../../../membership/index.ts'
 import {
   type AuditEntry,
+  type AuditReport,
   createAuditCheck,
   type Digest,
   FleetError,
@@ -37,18 +38,10 @@ const isAfter = (a: AuditPosition, b: AuditPosition): boolean =>
   a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
 
 /** The result of verifying one log. `error` is set if the log could not be read to the end. */
-export interface VerifiedLog {
+export interface VerifiedLog extends AuditReport {
   readonly node: NodeId
-  readonly first: number
-  readonly last: number
-  readonly entries: number
-  /**
-   * `heads` counts the signed checkpoints that the log was compared with, and `witnesses` the members that supplied
-   * any.
-   */
-  readonly heads: number
+  /** How many members supplied signed checkpoints (heads) of the log. */
   readonly witnesses: number
-  readonly problems: readonly { readonly entry: number; readonly problem: string }[]
   readonly error: string | null
 }
 

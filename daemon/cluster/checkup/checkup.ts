@@ -1,13 +1,11 @@
 import { readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
-  type Address,
   type CheckupResult as CheckupReport,
   type CheckupResult,
   isReachable,
-  type MemberStatus,
   type Millis,
-  type NodeId,
   type PeerCheck,
   type Random,
   toFleetError,
@@ -28,12 +26,7 @@ const REQUEST_TIMEOUT_MS = 2 * TCP_PROBE_TIMEOUT_MS
  */
 const CACHE_MS = MIN_REQUEST_INTERVAL_MS + 250
 
-interface Peer {
-  readonly id: NodeId
-  readonly name: string
-  readonly status: MemberStatus
-  readonly addresses: readonly Address[]
-}
+type Peer = Pick<MemberSnapshot, 'id' | 'name' | 'status' | 'addresses'>
 
 export interface CheckupRunner {
   /**

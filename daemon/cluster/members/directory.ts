@@ -46,6 +46,8 @@ export interface MemberDirectory
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
+export type MemberLookup = Pick<MemberDirectory, 'all' | 'find'>
+
 /** Whether this node has heard of no other member since it started. Devices that it only remembers do not count. */
 export const isAlone = (directory: MemberDirectory, self: NodeId): boolean =>
   directory

@@ -47,19 +47,14 @@ export interface DuplicateIdentity {
 }
 
 /** Read-only view of the fleet's members. */
-export interface MemberReader {
-  members(): readonly MemberSnapshot[]
+export interface MemberReader
+  extends Pick<Membership, 'members' | 'changes' | 'links' | 'knows' | 'isRestored' | 'stats'> {
   find(node: NodeId): MemberSnapshot | undefined
-  changes: Membership['changes']
   certificateOf(node: NodeId): Uint8Array | undefined
-  links(): readonly NodeId[]
   /**
    * The state of the first member list sync since startup. `alone`: not synced, and no peer is connected or expected.
    */
   firstSync(): 'done' | 'pending' | 'alone'
-  knows(node: NodeId): boolean
-  isRestored: Membership['isRestored']
-  stats(): ReturnType<Membership['stats']>
 }
 
 /** Controls this node's own membership: publishing its state, joining and leaving. */

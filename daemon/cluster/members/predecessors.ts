@@ -1,6 +1,6 @@
 import type { NodeId } from '../../../protocol/index.ts'
 import { predecessors } from '../../../rollout/index.ts'
-import type { MemberLookup } from './lookup.ts'
+import type { MemberLookup } from './directory.ts'
 
 /**
  * A replacement host inherits the roster entry of the host that it replaces. Returns the entry left vacant if the

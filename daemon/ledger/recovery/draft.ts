@@ -1,3 +1,4 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Digest,
   encode,
@@ -21,13 +22,12 @@ import {
   recovered,
   withExclusionsOf,
 } from '../../../rollout/index.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { Plans } from '../plans/plans.ts'
 import { isLost, lostVoters, type VoterSurvey } from '../reconfiguration/survey.ts'
 
 export interface DraftInput {
   /** This daemon's member list. */
-  readonly all: ReturnType<MemberLookup['all']>
+  readonly all: readonly MemberSnapshot[]
   /** The group's members that may be out of service, according to any live member. */
   readonly mayBeOut: Recovery['members']
   /** The known peers, if this daemon has reached none of them since it started. See `unreachedPeers`. */

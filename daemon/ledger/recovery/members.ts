@@ -1,9 +1,9 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { fields, isReachable, LIMITS, type NodeId, type Recovery } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAlone } from '../../cluster/members/directory.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { defineRpc, message } from '../../network/rpc/define.ts'
 
@@ -19,7 +19,7 @@ const MAX_CONCURRENT_REQUESTS = 64
 type Members = Recovery['members']
 
 /** Lists the group's members that could hold a permit unknown to the surviving hosts. */
-export const mayBeOut = (all: ReturnType<MemberLookup['all']>, group: string): Members =>
+export const mayBeOut = (all: readonly MemberSnapshot[], group: string): Members =>
   all
     .filter(member => member.group === group && member.layers.length > 0)
     .filter(member => isReachable(member) || member.status === 'failed')

@@ -1,8 +1,8 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import { majorityOf } from '../../../rollout/index.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 
-type Member = Pick<ReturnType<MemberLookup['all']>[number], 'id' | 'group' | 'zone' | 'status'>
+type Member = Pick<MemberSnapshot, 'id' | 'group' | 'zone' | 'status'>
 
 /**
  * Whether a majority of the voters may still be running behind a network partition. This is likely if they became

@@ -10,7 +10,7 @@ import {
   type NodeId,
 } from '../../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import type { MemberLookup } from '../../cluster/members/directory.ts'
 import type { Network } from '../../network/index.ts'
 
 const SERVICE = 'confirm'

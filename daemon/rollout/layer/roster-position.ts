@@ -1,6 +1,6 @@
 import { isReachable, type LaunchToken, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
 import { predecessors } from '../../../rollout/index.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import type { MemberLookup } from '../../cluster/members/directory.ts'
 
 /** This node's position in a plan's roster. A successor host inherits the position of the host that it replaced. */
 export interface RosterPosition {

@@ -1,5 +1,6 @@
 // fleetd 0.1 to 0.3 ignore a plan's `milestones`, and so skip a barrier once it has left the ledger's history.
 
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   capabilitiesOfMembers,
   type Digest,
@@ -9,7 +10,6 @@ import {
   type RolloutDraft,
 } from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 
 /**
  * Warn about a barrier (an image that hosts must not skip) once it is this many generations old. That leaves a few
@@ -32,7 +32,7 @@ interface Host {
 
 const oldHostsOf = (
   { group, layer }: AppState,
-  members: ReturnType<MemberLookup['all']>,
+  members: readonly MemberSnapshot[],
   updated: ReadonlySet<NodeId>,
 ): Host[] =>
   capabilitiesOfMembers(members)
@@ -51,7 +51,7 @@ const oldHostsOf = (
 export function expiringBarriersOf(
   app: AppState,
   plans: PlanLookup,
-  members: ReturnType<MemberLookup['all']>,
+  members: readonly MemberSnapshot[],
   roster: readonly { readonly node: NodeId; readonly drained: boolean }[],
 ): NonNullable<RolloutDraft['expiringBarriers']> {
   const hosts = oldHostsOf(app, members, new Set(roster.filter(({ drained }) => !drained).map(({ node }) => node)))

@@ -1,8 +1,8 @@
 // Drafts the parts of a plan that follow from the layer's earlier images.
 
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { barriersOf, type Digest, isReachable, type Manifest, type RolloutDraft } from '../../../protocol/index.ts'
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { lineageOf } from './lineage.ts'
 import { irreversibleSince, irreversibleSinceTarget, milestonesOf } from './milestones.ts'
 
@@ -22,7 +22,7 @@ export async function constraintsOf(
   app: AppState,
   plans: PlanLookup,
   image: Digest | undefined,
-  members: ReturnType<MemberLookup['all']>,
+  members: readonly MemberSnapshot[],
   images: PastImages,
 ): Promise<Constraints> {
   const past = pastOf(app)
@@ -48,7 +48,7 @@ export async function constraintsOf(
   }
 }
 
-function hasAbsentHostOnAborted({ group, layer, target }: AppState, members: ReturnType<MemberLookup['all']>): boolean {
+function hasAbsentHostOnAborted({ group, layer, target }: AppState, members: readonly MemberSnapshot[]): boolean {
   const aborted: readonly (Digest | null)[] = target?.hold?.irreversible.filter(image => image !== target.image) ?? []
   return members
     .filter(member => member.group === group && member.status !== 'left' && !isReachable(member))

@@ -1,3 +1,4 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   AGENT_LAYER,
   type Coordination,
@@ -26,13 +27,12 @@ import {
   settled,
 } from '../../../rollout/index.ts'
 import { mapInTurns } from '../../base/turns.ts'
-import type { MemberLookup } from '../../cluster/members/lookup.ts'
 import { type EffectiveLedger, mayConvert } from '../../ledger/index.ts'
 import { expiringBarriersOf } from '../legacy/expiring-barriers.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
 import { type Constraints, constraintsOf, type PastImages } from './constraints.ts'
 
-export type Member = ReturnType<MemberLookup['all']>[number]
+export type Member = MemberSnapshot
 
 export interface Draft
   extends Pick<Plan, 'placement' | 'assignment'>,

@@ -1,14 +1,13 @@
 import type {
   SerfAnswer,
   SerfBackend,
-  SerfCoordinate,
   SerfLogLevel,
   SerfLogLine,
   SerfQuery,
 } from '../../../../daemon/api/serf/index.ts'
 import { createEventBus, type EventBus, type IncomingQuery } from '../../../../daemon/cluster/event-bus.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
-import { FleetError, millis, type NodeId } from '../../../../protocol/index.ts'
+import { type Coordinate, FleetError, millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
 /** An in-memory backend for testing the RPC protocol. */
@@ -16,7 +15,7 @@ export interface Fake {
   readonly backend: SerfBackend
   readonly eventBus: EventBus
   readonly members: MemberSnapshot[]
-  readonly coordinates: Map<string, SerfCoordinate>
+  readonly coordinates: Map<string, Coordinate>
   /** The calls received, in order. */
   readonly calls: unknown[][]
   log(level: SerfLogLevel, message: string): void
