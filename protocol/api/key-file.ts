@@ -3,6 +3,7 @@ import * as z from 'zod'
 import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../identity/ids.ts'
 import { type KeyPair, keyPairFromSeed } from '../identity/keys.ts'
+import { parseJson } from '../input/text.ts'
 import { publicKey } from '../statements/fields.ts'
 
 /** OWASP's first recommended scrypt (RFC 7914) parameters: 128 MiB and about half a second per guess. */
@@ -95,13 +96,7 @@ function derive(passphrase: string, { N, r, p, salt }: z.infer<typeof sealedSche
 }
 
 function parse(content: string): KeyFile {
-  let value: unknown
-  try {
-    value = JSON.parse(content.trim())
-  } catch {
-    value = undefined
-  }
-  const file = keyFileSchema.safeParse(value)
+  const file = keyFileSchema.safeParse(parseJson(content.trim()))
   if (!file.success)
     throw new FleetError('corrupt', 'the key file is damaged or is not a key file; make one with "fleetctl key new"')
   return file.data

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { check } from '../codec/schema.ts'
 import type { Digest } from '../identity/ids.ts'
 import { sha256 } from '../identity/keys.ts'
+import { parseJson } from '../input/text.ts'
 import { counter, digest, reason, recordOf, time } from '../statements/fields.ts'
 
 /** The kinds of audit entry. A log written by a newer version may contain others. */
@@ -114,10 +115,6 @@ export function readLine(line: string): ReadLine {
   // Count the entries that start in this line. The marker cannot occur inside a JSON string, where quotes are escaped.
   const begun = line.split('{"seq":').length - 1
   if (stated !== actual || line.length > MAX_AUDIT_LINE_BYTES) return { entry: undefined, stated, actual, begun }
-  try {
-    const parsed = check(auditEntrySchema, JSON.parse(json))
-    return { entry: parsed.success ? parsed.data : undefined, stated, actual, begun }
-  } catch {
-    return { entry: undefined, stated, actual, begun }
-  }
+  const parsed = check(auditEntrySchema, parseJson(json))
+  return { entry: parsed.success ? parsed.data : undefined, stated, actual, begun }
 }

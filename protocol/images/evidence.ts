@@ -4,6 +4,7 @@ import { check } from '../codec/schema.ts'
 import { FleetError } from '../errors.ts'
 import type { Digest } from '../identity/ids.ts'
 import { sha256 } from '../identity/keys.ts'
+import { parseJson } from '../input/text.ts'
 import { LIMITS } from '../limits.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 
@@ -67,13 +68,7 @@ export function openEvidence(bytes: Uint8Array): Evidence {
       'too-large',
       `the evidence bundle is ${bytes.byteLength} bytes; the limit is ${LIMITS.evidence}`,
     )
-  let value: unknown
-  try {
-    value = JSON.parse(Buffer.from(bytes).toString())
-  } catch {
-    value = undefined
-  }
-  const found = check(evidenceSchema, value)
+  const found = check(evidenceSchema, parseJson(Buffer.from(bytes).toString()))
   if (!found.success)
     throw new FleetError('corrupt', 'cannot read the evidence bundle: the data is damaged or in the wrong format')
   return found.data

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import * as z from 'zod'
-import { check, FleetError, fields, issueText } from '../../protocol/index.ts'
+import { check, FleetError, fields, issueText, parseJson } from '../../protocol/index.ts'
 
 /** Size limit for a manifest or index. The distribution-spec ("Pushing Manifests") asks for at least 4 MiB. */
 export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
@@ -75,13 +75,8 @@ export function parseDocument(bytes: Uint8Array): OciDocument {
     )
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   assertWithinLimits(buffer)
-  let raw: unknown
-  try {
-    if (!isUtf8(buffer)) throw new TypeError('not UTF-8')
-    raw = JSON.parse(buffer.toString())
-  } catch {
-    throw new FleetError('bad-input', 'the manifest is not JSON')
-  }
+  const raw = isUtf8(buffer) ? parseJson(buffer.toString()) : undefined
+  if (raw === undefined) throw new FleetError('bad-input', 'the manifest is not JSON')
   if (typeof raw !== 'object' || raw === null) throw new FleetError('bad-input', 'the manifest is not a JSON object')
   // Reject a document that could be read as either a manifest or an index (CVE-2021-41190).
   if ('manifests' in raw && ('layers' in raw || 'config' in raw))

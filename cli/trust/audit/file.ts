@@ -4,11 +4,13 @@ import { FleetError } from '../../../protocol/errors.ts'
 import {
   AUDIT_HEAD,
   type AuditVerified,
+  check,
   createAuditCheck,
   type FleetId,
   fields,
   nodeIdOf,
   open,
+  parseJson,
   type SignedHead,
 } from '../../../protocol/index.ts'
 
@@ -77,12 +79,10 @@ async function verifyLines(lines: ReturnType<typeof linesOf>, file: string): Pro
 }
 
 function headOf(line: string, file: string): z.output<typeof headSchema> {
-  try {
-    return headSchema.parse(JSON.parse(line))
-  } catch {
-    throw new FleetError(
-      'bad-input',
-      `${file} is not an exported audit log; make one with: fleetctl audit export > NEW-FILE`,
-    )
-  }
+  const head = check(headSchema, parseJson(line))
+  if (head.success) return head.data
+  throw new FleetError(
+    'bad-input',
+    `${file} is not an exported audit log; make one with: fleetctl audit export > NEW-FILE`,
+  )
 }

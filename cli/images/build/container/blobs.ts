@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { type Digest, FleetError, parseJson } from '../../../../protocol/index.ts'
 import type { ContentBlob } from '../content.ts'
 
 /** The maximum size of a manifest, index or image configuration. It matches what registries accept for manifests. */
@@ -57,12 +57,9 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
     async json({ digest, size }, what) {
       if (size > MAX_DOCUMENT_BYTES)
         throw new FleetError('too-large', `${what} exceeds the size limit of ${MAX_DOCUMENT_BYTES} bytes`)
-      const text = await readFile(join(directory, digest), 'utf8')
-      try {
-        return JSON.parse(text)
-      } catch {
-        throw new FleetError('corrupt', `${what} is not JSON`)
-      }
+      const json = parseJson(await readFile(join(directory, digest), 'utf8'))
+      if (json === undefined) throw new FleetError('corrupt', `${what} is not JSON`)
+      return json
     },
     close: () => rm(directory, { recursive: true, force: true }),
   }

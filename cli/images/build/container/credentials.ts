@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import * as z from 'zod'
-import { FleetError } from '../../../../protocol/index.ts'
+import { check, FleetError, parseJson } from '../../../../protocol/index.ts'
 import { canonicalRegistry, DOCKER_HUB, type Reference } from './reference.ts'
 
 const HELPER_TIMEOUT_MS = 60_000
@@ -68,12 +68,10 @@ async function loginIn(path: string, reference: Reference, env: NodeJS.ProcessEn
 }
 
 function parseAuthFile(path: string, text: string): z.infer<typeof fileSchema> {
-  try {
-    return fileSchema.parse(JSON.parse(text))
-  } catch {
-    // Omit the parser's error, because it quotes the file and could reveal a password.
-    throw new FleetError('bad-input', `${path} is not a valid credentials file; repair or remove it, and log in again`)
-  }
+  const file = check(fileSchema, parseJson(text))
+  if (file.success) return file.data
+  // Omit the parser's error, because it quotes the file and could reveal a password.
+  throw new FleetError('bad-input', `${path} is not a valid credentials file; repair or remove it, and log in again`)
 }
 
 /** Finds the entry whose key is the longest match for the image. A key is a host, a URL, or `host/namespace`. */

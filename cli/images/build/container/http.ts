@@ -1,5 +1,5 @@
 import { Agent, type Dispatcher, EnvHttpProxyAgent, Pool } from 'undici'
-import { FleetError } from '../../../../protocol/index.ts'
+import { FleetError, parseJson } from '../../../../protocol/index.ts'
 import { DUAL_STACK } from '../../../connection/dual-stack.ts'
 import { assertUsable, isExempt, type ProxySettings, proxyIn } from './proxy.ts'
 import { TransientError } from './retry.ts'
@@ -177,9 +177,5 @@ export async function readJson({ body }: Response): Promise<unknown> {
     if (size > MAX_ANSWER_BYTES) return undefined
     pieces.push(piece)
   }
-  try {
-    return JSON.parse(Buffer.concat(pieces).toString())
-  } catch {
-    return undefined
-  }
+  return parseJson(Buffer.concat(pieces).toString())
 }

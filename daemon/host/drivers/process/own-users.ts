@@ -1,7 +1,7 @@
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
-import { FleetError, sha256 } from '../../../../protocol/index.ts'
+import { FleetError, parseJson, sha256 } from '../../../../protocol/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
 import { APP_DATA, readIfThere, writeDurably } from '../../../base/state/index.ts'
 import { isAccountId } from './accounts.ts'
@@ -77,9 +77,5 @@ export function createOwnUsers(dataDir: string, isTaken = isAccountId): OwnUsers
 /** A missing or damaged record counts as empty. The owners of the data directories then keep the apps apart. */
 async function readRecord(file: string): Promise<Map<string, number>> {
   const bytes = await readIfThere(file)
-  try {
-    return new Map(Object.entries(recordSchema.parse(JSON.parse(String(bytes ?? '{}')))))
-  } catch {
-    return new Map()
-  }
+  return new Map(Object.entries(recordSchema.safeParse(parseJson(String(bytes ?? '{}'))).data ?? {}))
 }
