@@ -56,3 +56,10 @@ export async function readIfThere(path: string): Promise<Buffer | undefined> {
     throw diskError(error, path)
   }
 }
+
+/** Resolves to undefined if the file system call fails because its path does not exist. */
+export const unlessMissing = <T>(call: Promise<T>): Promise<T | undefined> =>
+  call.catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined
+    throw error
+  })

@@ -1,7 +1,7 @@
 import { access, constants, mkdir, readFile, readlink, rename, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
-import { syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { syncDirectory, unlessMissing, writeDurably } from '../../base/state/index.ts'
 
 // The files in LAYER/launch that fleetd shares with fleetd-launcher, described in daemon/host/launcher. The files'
 // names and meanings must never change, because an installed launcher is older than the fleetd that it starts.
@@ -51,10 +51,10 @@ export function createLauncherFiles(directory: string, program: string): Launche
   return {
     async current() {
       await mkdir(folder, { recursive: true, mode: 0o755 })
-      return slotOf(await orUndefined(readlink(file('current'))))
+      return slotOf(await unlessMissing(readlink(file('current'))))
     },
-    trial: async () => parseTrial(await orUndefined(readFile(file('trial'), 'utf8'))),
-    refused: async () => parseRefused(await orUndefined(readFile(file('refused'), 'utf8'))),
+    trial: async () => parseTrial(await unlessMissing(readFile(file('trial'), 'utf8'))),
+    refused: async () => parseRefused(await unlessMissing(readFile(file('refused'), 'utf8'))),
     beginTrial: ({ seconds, back }) => writeDurably(file('trial'), `${seconds} ${targetOf(back)}\n`),
     async point(slot) {
       await access(join(folder, targetOf(slot)), constants.X_OK).catch(error => {
@@ -88,13 +88,4 @@ export function parseRefused(text: string | undefined): LauncherRollback | undef
 /** The slot that a link's target is in. */
 function slotOf(target: string | undefined): string | null {
   return /^\.\.\/slots\/([a-i])\//.exec(target ?? '')?.[1] ?? null
-}
-
-async function orUndefined<T>(found: Promise<T>): Promise<T | undefined> {
-  try {
-    return await found
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
 }

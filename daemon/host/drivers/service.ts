@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { readlink, rename, rm, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { wallClock } from '../../base/clock.ts'
-import { syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { syncDirectory, unlessMissing, writeDurably } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { ServiceConfig } from './config.ts'
@@ -67,10 +67,7 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
     const point = async (): Promise<void> => {
       const { directory } = slots.current()
       if (directory === undefined) return
-      const before = await readlink(link).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === 'ENOENT') return undefined
-        throw error
-      })
+      const before = await unlessMissing(readlink(link))
       if (before === directory) return
       await writeDurably(due, '')
       const next = `${link}.new`
