@@ -10,7 +10,7 @@
 //   coordinates/   Vivaldi network coordinates
 //   events/, queries/   user events and queries, as machines of their own
 
-export { COALESCE, type CoalescePeriods, createCoalescer, lastOfMember } from './coalesce.ts'
+export { COALESCE, createCoalescer, lastOfMember } from './coalesce.ts'
 export { rttBetween } from './coordinates/vivaldi.ts'
 export { suspicionTimeout } from './detector/suspect-to-failed.ts'
 export * from './events/index.ts'

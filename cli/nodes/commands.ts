@@ -3,7 +3,7 @@ import type { Flag, Group, Spec } from '../spec.ts'
 import { promises, report, services } from './health.ts'
 import { forceLeave, info, join, leave, members, rtt, shutdown, tags, version } from './members.ts'
 
-const REASON: Flag = {
+export const REASON: Flag = {
   flags: '--reason <text>',
   help: 'the reason, visible to all members',
   parse: reason,
@@ -55,15 +55,7 @@ export const NODE: Group = {
     {
       usage: 'write-off <node>',
       summary: 'Mark a node as permanently lost, so it stops blocking rollouts',
-      flags: [
-        {
-          flags: '--reason <text>',
-          help: 'the reason for declaring the node permanently lost',
-          parse: reason,
-          required: true,
-        },
-        GROUP,
-      ],
+      flags: [{ ...REASON, help: 'the reason for declaring the node permanently lost' }, GROUP],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is certainly down; if it returns, it gets no updates or traffic until it is readmitted`,
       load: async () => (await import('./index.ts')).writeOff,

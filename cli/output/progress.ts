@@ -49,9 +49,9 @@ export function showElapsed(output: Output, activity: string): () => void {
 const BAR_COLUMNS = 24
 
 /** Renders a progress bar. `share` is the completed fraction, from 0 to 1. */
-export function bar(share: number, width = BAR_COLUMNS): string {
-  const full = Math.round(Math.max(0, Math.min(1, share)) * width)
-  return '█'.repeat(full) + '░'.repeat(width - full)
+export function bar(share: number): string {
+  const full = Math.round(Math.max(0, Math.min(1, share)) * BAR_COLUMNS)
+  return '█'.repeat(full) + '░'.repeat(BAR_COLUMNS - full)
 }
 
 const REDRAW_MS = 100

@@ -146,12 +146,10 @@ interface OpenUpload {
 /** The uploads in progress. They are tracked only in memory, so clients must start over after a daemon restart. */
 export class ImageUploads {
   readonly #store: UploadStore
-  readonly #idleMs: number
   readonly #open = new Map<string, OpenUpload>()
 
-  constructor(store: UploadStore, idleMs: number = UPLOAD_LIMITS.idleMs) {
+  constructor(store: UploadStore) {
     this.#store = store
-    this.#idleMs = idleMs
   }
 
   /** Returns the id of a new upload. */
@@ -166,7 +164,7 @@ export class ImageUploads {
       )
     const id = randomBytes(16).toString('hex')
     const expire = (): void => (entry.requests === 0 ? this.close(id) : undefined)
-    const idle = setTimeout(expire, this.#idleMs).unref()
+    const idle = setTimeout(expire, UPLOAD_LIMITS.idleMs).unref()
     const entry: OpenUpload = { upload: new ImageUpload(this.#store, chunks), idle, requests: 0 }
     this.#open.set(id, entry)
     return id

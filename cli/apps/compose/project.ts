@@ -19,7 +19,6 @@ const OVERRIDES = ['compose', 'docker-compose'].flatMap(name => [`${name}.overri
 export interface Project {
   /** The directory where the deploy files are written. */
   readonly directory: string
-  readonly files: readonly string[]
   readonly root: Field
   readonly notes: Note[]
   readonly variables: Variables
@@ -71,7 +70,7 @@ export async function loadProject(files: readonly string[], shell: NodeJS.Proces
   let tree: Node | undefined
   for (const file of files) tree = merge(tree, await loader.load(file, directory))
   const notes: Note[] = []
-  return { directory, files, root: new Field(tree!, [], notes), notes, variables, credentials }
+  return { directory, root: new Field(tree!, [], notes), notes, variables, credentials }
 }
 
 class Loader {

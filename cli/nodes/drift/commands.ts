@@ -1,20 +1,10 @@
 import { duration, reason } from '../../input/values.ts'
 import type { Flag, Group, Spec } from '../../spec.ts'
+import { REASON } from '../commands.ts'
 import { divergence, drift, evidenceGet, evidenceList, hotfixList } from './show.ts'
 
-const ttlFlag = (what: string, required: boolean): Flag => ({
-  flags: '--ttl <time>',
-  help: what,
-  parse: duration,
-  ...(required ? { required: true as const } : {}),
-})
+const ttlFlag = (help: string): Flag => ({ flags: '--ttl <time>', help, parse: duration, required: true })
 const LAYER: Flag = { flags: '--layer <layer>', help: 'the layer to change', required: true }
-const REASON: Flag = {
-  flags: '--reason <text>',
-  help: 'the reason, visible to all members',
-  parse: reason,
-  required: true,
-}
 
 export const EVIDENCE: Group = {
   name: 'evidence',
@@ -44,7 +34,7 @@ export const HOTFIX: Group = {
     {
       usage: 'start <node>',
       summary: "Allow manual changes to a node's layer for a limited time",
-      flags: [LAYER, ttlFlag('how long until the clean image is reinstalled (at most 7d)', true), REASON],
+      flags: [LAYER, ttlFlag('how long until the clean image is reinstalled (at most 7d)'), REASON],
       example: `fleetctl hotfix start gamma --layer app --ttl 4h --reason "price table, ticket 812"
     gamma is immediately tainted (marked for reinstall); to see its state, run: fleetctl drift gamma`,
       load: async () => (await import('../index.ts')).hotfix('hotfix'),
@@ -54,7 +44,7 @@ export const HOTFIX: Group = {
       summary: 'Extend a hotfix',
       flags: [
         LAYER,
-        ttlFlag('the new time limit, counted from now', true),
+        ttlFlag('the new time limit, counted from now'),
         { flags: REASON.flags, help: REASON.help, parse: reason },
       ],
       example: 'fleetctl hotfix extend gamma --layer app --ttl 2h',

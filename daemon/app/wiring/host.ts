@@ -225,10 +225,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   layers.subscribe(releaseLayers.observe)
   const logs = createLogs({
     network: memberNetwork,
-    roster: directory,
     redact: secrets.redact,
     now: wallClock,
-    log,
     layer(name) {
       const driver = layers.drivers.get(name)
       return driver && { driver, directory: directories.pathOf(name) }

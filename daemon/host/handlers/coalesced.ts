@@ -1,18 +1,14 @@
-import { COALESCE, type CoalescePeriods, createCoalescer } from '../../../membership/index.ts'
+import { COALESCE, createCoalescer } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
 import type { UserEvent } from '../../cluster/event-bus.ts'
 
 /**
- * Coalesces user events: of several coalescable events with the same name within `periods`, only the last is yielded.
+ * Coalesces user events: of several coalescable events with the same name in a short time, only the last is yielded.
  * Unlike in Serf, a non-coalescable event does not overtake the pending events, but flushes them first. As a result,
  * events are yielded in cursor order, and an event is skipped only if a later one superseded it.
  */
-export async function* coalesced(
-  events: AsyncIterable<UserEvent>,
-  now: () => Millis,
-  periods: CoalescePeriods = COALESCE,
-): AsyncGenerator<UserEvent> {
-  const coalescer = createCoalescer<UserEvent>(event => event.name, periods)
+export async function* coalesced(events: AsyncIterable<UserEvent>, now: () => Millis): AsyncGenerator<UserEvent> {
+  const coalescer = createCoalescer<UserEvent>(event => event.name, COALESCE)
   const iterator = events[Symbol.asyncIterator]()
   try {
     let next = iterator.next()

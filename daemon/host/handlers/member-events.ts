@@ -1,10 +1,4 @@
-import {
-  COALESCE,
-  type CoalescePeriods,
-  createCoalescer,
-  lastOfMember,
-  type MemberSnapshot,
-} from '../../../membership/index.ts'
+import { COALESCE, createCoalescer, lastOfMember, type MemberSnapshot } from '../../../membership/index.ts'
 import { isLiving, type Millis } from '../../../protocol/index.ts'
 import type { BusEvent, MembersEvent } from '../../cluster/event-bus.ts'
 
@@ -32,13 +26,9 @@ export interface MemberEventBatcher {
   stop(): void
 }
 
-export function createMemberEventBatcher(
-  now: () => Millis,
-  emit: (batch: MemberBatch) => void,
-  periods: CoalescePeriods = COALESCE,
-): MemberEventBatcher {
+export function createMemberEventBatcher(now: () => Millis, emit: (batch: MemberBatch) => void): MemberEventBatcher {
   const coalescer = createCoalescer<{ event: MembersEvent; member: MemberSnapshot }>(({ member }) => member.id, {
-    ...periods,
+    ...COALESCE,
     merge: lastOfMember,
   })
   let timer: NodeJS.Timeout | undefined

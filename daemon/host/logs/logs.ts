@@ -1,7 +1,5 @@
 import { setMaxListeners } from 'node:events'
 import { join } from 'node:path'
-import type { Logger } from 'pino'
-import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type LogTotals, type LogUpdate, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
@@ -33,13 +31,11 @@ export interface Logs {
 
 export interface LogsInit {
   readonly network: Network
-  readonly roster: { all(): readonly MemberSnapshot[]; find(node: NodeId): MemberSnapshot | undefined }
   /** Looks up the driver and directory of one of this host's layers. */
   readonly layer: (name: string) => { readonly driver: Driver; readonly directory: string } | undefined
   /** Removes secrets from what a program wrote. */
   readonly redact: (text: string) => string
   readonly now: () => Millis
-  readonly log: Logger
 }
 
 export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): Logs {
