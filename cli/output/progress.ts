@@ -11,16 +11,11 @@ interface Output {
 }
 
 /** A progress line on standard error. It is redrawn in place on a terminal, and otherwise printed periodically. */
-export interface ProgressLine {
-  draw(text: string): void
-  clear(): void
-}
-
-export function progressLine({ json, terminal: { stderr } }: Output): ProgressLine {
+export function progressLine({ json, terminal: { stderr } }: Output) {
   let isDrawn = false
   let loggedAt = performance.now()
   return {
-    draw(text) {
+    draw(text: string): void {
       if (json) return
       if (stderr.isTTY === true) {
         isDrawn = true
@@ -30,7 +25,7 @@ export function progressLine({ json, terminal: { stderr } }: Output): ProgressLi
         stderr.write(`${text.replace(/[█░]+ /, '')}\n`)
       }
     },
-    clear: () => void (isDrawn && stderr.write('\r\x1b[K')),
+    clear: (): void => void (isDrawn && stderr.write('\r\x1b[K')),
   }
 }
 

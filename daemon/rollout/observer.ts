@@ -30,16 +30,6 @@ import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
 
-/**
- * Subscribes to the ledger, and passes each value to the layers, the drain manager, this node's voter duties and the
- * audit log.
- */
-export interface LedgerObserver {
-  observe(value: LedgerValue): void
-  tagsChanged(): void
-  stop(): void
-}
-
 export interface LedgerObserverInit {
   readonly ledger: Ledger
   readonly layers: LayerSet
@@ -51,7 +41,11 @@ export interface LedgerObserverInit {
   readonly audited: ReadonlyMap<string, string>
 }
 
-export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit): LedgerObserver {
+/**
+ * Subscribes to the ledger, and passes each value to the layers, the drain manager, this node's voter duties and the
+ * audit log.
+ */
+export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit) {
   const { network, directory: members, audit, now, log } = node
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger

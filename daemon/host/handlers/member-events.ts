@@ -20,13 +20,7 @@ export function withoutStaleAbsences(occurrence: BusEvent, all: () => readonly M
 }
 
 /** Batches member events, so that a failed rack runs a script once and not forty times. */
-export interface MemberEventBatcher {
-  add(batch: MemberBatch): void
-  /** Drops the pending events. */
-  stop(): void
-}
-
-export function createMemberEventBatcher(now: () => Millis, emit: (batch: MemberBatch) => void): MemberEventBatcher {
+export function createMemberEventBatcher(now: () => Millis, emit: (batch: MemberBatch) => void) {
   const coalescer = createCoalescer<{ event: MembersEvent; member: MemberSnapshot }>(({ member }) => member.id, {
     ...COALESCE,
     merge: lastOfMember,
@@ -53,10 +47,11 @@ export function createMemberEventBatcher(now: () => Millis, emit: (batch: Member
   }
 
   return {
-    add({ event, members }) {
+    add({ event, members }: MemberBatch): void {
       for (const member of members) emitAll(coalescer.add(now(), { event, member }))
       arm()
     },
-    stop: () => clearTimeout(timer),
+    /** Drops the pending events. */
+    stop: (): void => clearTimeout(timer),
   }
 }

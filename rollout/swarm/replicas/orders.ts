@@ -3,17 +3,11 @@ import type { CopiesOrder, Digest, Statement } from '../../../protocol/index.ts'
 type Order = Statement<CopiesOrder>
 
 /** Keeps the newest replica order for each image, even if orders arrive out of sequence or more than once. */
-export interface CopyOrders {
-  /** Records an order. Returns false if the same order, or a newer one for that image, is already known. */
-  take(order: Order): boolean
-  get(image: Digest): Order | undefined
-  all(): readonly Order[]
-}
-
-export function createCopyOrders(): CopyOrders {
+export function createCopyOrders() {
   const newest = new Map<Digest, Order>()
   return {
-    take(order) {
+    /** Records an order. Returns false if the same order, or a newer one for that image, is already known. */
+    take(order: Order): boolean {
       const before = newest.get(order.body.image)
       if (
         before !== undefined &&
@@ -23,7 +17,7 @@ export function createCopyOrders(): CopyOrders {
       newest.set(order.body.image, order)
       return true
     },
-    get: image => newest.get(image),
-    all: () => [...newest.values()],
+    get: (image: Digest): Order | undefined => newest.get(image),
+    all: (): readonly Order[] => [...newest.values()],
   }
 }
