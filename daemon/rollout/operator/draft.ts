@@ -14,7 +14,6 @@ import {
 } from '../../../protocol/index.ts'
 import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/patterns/index.ts'
 import {
-  type AppState,
   afterAbort,
   appState,
   capabilitiesOfLedger,
@@ -30,44 +29,14 @@ import { mapInTurns } from '../../base/turns.ts'
 import { type EffectiveLedger, mayConvert } from '../../ledger/index.ts'
 import { expiringBarriersOf } from '../legacy/expiring-barriers.ts'
 import type { PlacementDraft, ReleaseNeeds } from '../placement/draft.ts'
-import { type Constraints, constraintsOf, type PastImages } from './constraints.ts'
+import { constraintsOf, type PastImages } from './constraints.ts'
 
 export type Member = MemberSnapshot
 
-export interface Draft
-  extends Pick<Plan, 'placement' | 'assignment'>,
-    Pick<RolloutDraft, 'expiringBarriers'>,
-    Constraints {
-  readonly group: string
-  readonly layer: string
-  readonly generation: number
-  readonly previous: Digest | null
-  readonly phase: AppState['phase']
-  readonly waitsFor?: { app: string; generation: number; cause: string }
-  readonly stopping?: readonly { node: NodeId; name: string }[]
-  readonly denied: readonly Digest[]
-  readonly roster: readonly {
-    node: NodeId
-    name: string
-    zone: string
-    digest: Digest | null
-    version: string | null
-    taint: readonly string[]
-    failing: boolean
-    drained: boolean
-    /** The host is replaced by launching a successor first. */
-    surges: boolean
-    /** The image that each of the host's layers runs. */
-    layers: Readonly<Record<string, Digest | null>>
-  }[]
-  /** Members of the group that the plan leaves out, and why. */
-  readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
-  /** How many members have the layer but do not match the selector. */
-  readonly unselected: number
-  /** Set if the layer is the hosts' operating system. In that case, unselected hosts never install the image. */
-  readonly wholeHost?: true
-  /** Members of the group that are down, and so count against the budget of any plan. */
-  readonly down: readonly { node: NodeId; name: string }[]
+/** The part of the API's draft that the ledger and the member list determine. */
+export interface Draft extends Omit<RolloutDraft, 'image' | 'hasPreDeploy' | 'lacking' | 'select' | 'roster'> {
+  /** `layers` has the image that each of the host's layers runs. */
+  readonly roster: readonly (RolloutDraft['roster'][number] & { layers: Readonly<Record<string, Digest | null>> })[]
 }
 
 export interface DraftScope {

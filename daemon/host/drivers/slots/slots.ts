@@ -1,7 +1,7 @@
 import { type Digest, FleetError, type Millis } from '../../../../protocol/index.ts'
 import type { Taint } from '../../../../rollout/index.ts'
 import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
-import type { SlotInfo } from '../driver.ts'
+import type { DriverSlots, SlotInfo } from '../driver.ts'
 import { MAX_TAINTS, SlotTable, withSlot } from './slot-state.ts'
 import { createSlotWriter, type SlotWriter } from './slot-writer.ts'
 
@@ -19,14 +19,7 @@ export interface Slots extends SlotWriter {
    * current. Throws `corrupt` if the slot is empty.
    */
   correct(slot: string | null): Promise<void>
-  current(): {
-    readonly digest: Digest | undefined
-    readonly slot: string | undefined
-    readonly previous: Digest | undefined
-    readonly directory: string | undefined
-    readonly since: Millis | undefined
-    readonly taints: readonly Taint[]
-  }
+  readonly current: DriverSlots['current']
   /** The slot that holds the image, preferring an untainted one. */
   find(image: Digest): string | undefined
   /** The directory of the slot that holds the image, preferring an untainted slot. */
