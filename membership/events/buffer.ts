@@ -58,7 +58,6 @@ export interface EventBuffer {
    * fit.
    */
   pick(ranges: readonly Range[], bytes: number, count: number): { items: Uint8Array[]; more: boolean }
-  size(): { readonly count: number; readonly bytes: number }
 }
 
 export function createBuffer(bounds: BufferBounds): EventBuffer {
@@ -126,7 +125,6 @@ export function createBuffer(bounds: BufferBounds): EventBuffer {
       }
       return { items, more: items.length < found.length }
     },
-    size: () => ({ count: kept.length - head, bytes }),
   }
 }
 

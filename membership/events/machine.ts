@@ -28,7 +28,6 @@ export interface EventsMachine {
   /** The Lamport time of the newest known event. */
   ltime(): number
   state(): EventsState
-  stats(): { readonly kept: number; readonly keptBytes: number; readonly waiting: number; readonly authors: number }
 }
 
 /**
@@ -123,9 +122,5 @@ export function createEvents(init: EventsMachineInit): EventsMachine {
     nextSeq: () => order.next().seq,
     ltime: () => order.next().ltime - 1,
     state: () => ({ ...order.state(), cursor: log.cursor(), fresh: history.isFresh() }),
-    stats: () => {
-      const { count, bytes } = buffer.size()
-      return { kept: count, keptBytes: bytes, waiting: order.waiting(), authors: order.state().floors.length }
-    },
   }
 }

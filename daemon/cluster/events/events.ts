@@ -6,7 +6,6 @@ import {
   type Delivered,
   type EventsEffect,
   type EventsInput,
-  type EventsMachine,
 } from '../../../membership/index.ts'
 import {
   EVENT,
@@ -48,7 +47,6 @@ export interface Events {
   history(signal: AbortSignal): AsyncIterable<UserEvent>
   /** The Lamport time of the newest known event. */
   ltime(): number
-  stats(): ReturnType<EventsMachine['stats']>
   /** Stops accepting a revoked node's events, and stops waiting for any that are missing. */
   revoked(node: NodeId): void
   /** Waits for pending journal writes. */
@@ -168,7 +166,6 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     since: (cursor, options, signal) => replay(source, cursor, options, signal),
     history: signal => history(source, signal),
     ltime: () => machine.ltime(),
-    stats: () => machine.stats(),
     revoked: node => input({ type: 'revoked', node }),
     async close() {
       stopping.abort()
