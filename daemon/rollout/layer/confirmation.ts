@@ -1,63 +1,42 @@
-import {
-  type Capabilities,
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  type LayerStatus,
-  layerStatusSchema,
-  type NodeId,
-} from '../../../protocol/index.ts'
+import * as z from 'zod'
+import { type Capabilities, fields, type LayerStatus, layerStatusSchema, type NodeId } from '../../../protocol/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { MemberLookup } from '../../cluster/members/directory.ts'
 import type { Network } from '../../network/index.ts'
+import { BYTES, defineRpc, message } from '../../network/rpc/define.ts'
 
-const SERVICE = 'confirm'
+const reportedHealthSchema = layerStatusSchema.pick({ layer: true, health: true })
+export type ReportedHealth = Pick<LayerStatus, 'layer' | 'health'>
+/** Any response but `true` declines. */
+const verdict = message(z.boolean().catch(false), 64)
+const subject = message(fields.nodeId, 256)
+
+/** The RPC that asks a peer to confirm a node's health. The request is a `subject`, or empty for the caller itself. */
+const CONFIRM = defineRpc('confirm', { request: BYTES, response: verdict })
 /** The RPC in which an updated node asks a peer to confirm its health, checking only the layer named in the request. */
-const LAYER_SERVICE = 'confirm-layer'
+const CONFIRM_LAYER = defineRpc('confirm-layer', { request: message(z.unknown(), 256), response: verdict })
 /**
  * The RPC that asks a peer to confirm an updated node, with the layer's health included in the request. The peer may
  * not know that health otherwise, because the steps of an update are not gossiped.
  */
-const REPORT_SERVICE = 'confirm-report'
+const CONFIRM_REPORT = defineRpc('confirm-report', { request: message(reportedHealthSchema, 2_048), response: verdict })
 const REQUEST_TIMEOUT_MS = 2_000
 /** How many peers must see an updated node as alive and healthy before that node releases its permit. */
 const CONFIRMATIONS = 2
 /** How long the first peers have to answer before more are asked. */
 const HEDGE_MS = 500
 
-const reportedHealthSchema = layerStatusSchema.pick({ layer: true, health: true })
-export type ReportedHealth = Pick<LayerStatus, 'layer' | 'health'>
-
 /** Serves peers' requests to confirm that a node is alive and not failing. */
 export function serveConfirmations(network: Network, members: Pick<MemberLookup, 'find'>): void {
-  network.serve(SERVICE, (from, body) => {
-    const member = members.find(body.byteLength === 0 ? from : subjectOf(body))
-    return encode(member !== undefined && member.status === 'alive' && member.health !== 'failing')
+  CONFIRM.serve(network, (body, from) => {
+    const member = members.find(body.byteLength === 0 ? from : subject.decode(body, 'confirm request'))
+    return member !== undefined && member.status === 'alive' && member.health !== 'failing'
   })
-  network.serve(LAYER_SERVICE, (from, body) => {
-    const name = decode(body, 256)
+  CONFIRM_LAYER.serve(network, (name, from) => {
     const member = members.find(from)
-    return encode(member?.status === 'alive' && member.layers.find(({ layer }) => layer === name)?.health !== 'failing')
+    return member?.status === 'alive' && member.layers.find(({ layer }) => layer === name)?.health !== 'failing'
   })
-  network.serve(REPORT_SERVICE, (from, body) => {
-    const status = check(reportedHealthSchema, decode(body, 2_048))
-    if (!status.success)
-      throw new FleetError(
-        'corrupt',
-        "a peer sent an invalid health confirmation request: expected a layer's health status",
-      )
-    return encode(members.find(from)?.status === 'alive' && status.data.health !== 'failing')
-  })
-}
-
-/** Parses the id of the node to confirm from a request body. Throws `corrupt`. */
-function subjectOf(body: Uint8Array): NodeId {
-  const node = check(fields.nodeId, decode(body, 256))
-  if (!node.success)
-    throw new FleetError('corrupt', 'a peer sent an invalid health confirmation request: expected a node id')
-  return node.data
+  CONFIRM_REPORT.serve(network, ({ health }, from) => members.find(from)?.status === 'alive' && health !== 'failing')
 }
 
 export interface ConfirmationOptions {
@@ -79,15 +58,6 @@ export interface ConfirmationOptions {
 }
 
 /**
- * Chooses how to ask a peer to confirm one layer's health. Returns the name and body of the most specific RPC that the
- * peer supports, or undefined if it supports none.
- */
-function questionFor(peer: NodeId, layer: ConfirmationOptions['layer']): [string, Uint8Array] | undefined {
-  if (layer?.capabilitiesOf(peer).confirmsHealthReports) return [REPORT_SERVICE, encode(layer.status)]
-  return layer?.capabilitiesOf(peer).confirmsLayers ? [LAYER_SERVICE, encode(layer.status.layer)] : undefined
-}
-
-/**
  * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. A device
  * that does not answer is not counted. If no neighbour counts, a quorum of the group's voters must answer instead, so
  * that an image that cuts its host off from the network is not confirmed.
@@ -99,13 +69,15 @@ export async function askForConfirmation(
   signal: AbortSignal,
   { alone, needsPeer, isDevice, hasQuorum, layer }: ConfirmationOptions,
 ): Promise<{ enough: boolean; reason: string }> {
-  const question = node === network.self ? new Uint8Array() : encode(node)
+  const question = node === network.self ? new Uint8Array() : subject.encode(node)
   const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
+  /** Asks with the most specific RPC that the peer supports. */
   const ask = async (peer: NodeId): Promise<boolean> => {
-    const [service, body] = questionFor(peer, layer) ?? [SERVICE, question]
-    return (
-      decode(await network.request(peer, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }), 64) === true
-    )
+    const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
+    if (layer?.capabilitiesOf(peer).confirmsHealthReports)
+      return CONFIRM_REPORT.call(network, peer, layer.status, limit)
+    if (layer?.capabilitiesOf(peer).confirmsLayers) return CONFIRM_LAYER.call(network, peer, layer.status.layer, limit)
+    return CONFIRM.call(network, peer, question, limit)
   }
   const first = asked.slice(0, CONFIRMATIONS).map(ask)
   const early = await unlessAborted(Promise.all(first), timeLimit(HEDGE_MS, signal)).catch(() => undefined)
@@ -131,7 +103,7 @@ export async function reachesAny(
   signal: AbortSignal,
 ): Promise<boolean> {
   const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }
-  const ask = (peer: NodeId): Promise<Uint8Array> => network.request(peer, SERVICE, new Uint8Array(), options)
+  const ask = (peer: NodeId): Promise<Uint8Array> => network.request(peer, CONFIRM.service, new Uint8Array(), options)
   const first = Promise.any(neighbours.slice(0, 1).map(ask))
   const early = await unlessAborted(first, timeLimit(HEDGE_MS, signal)).catch(() => undefined)
   if (early !== undefined) return true
