@@ -18,6 +18,8 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(60, { data: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
+  // Hardly any host stays listed as failed for long enough to be dismissed. One does with this seed.
+  expect(violations(1, {}, 6_291)).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   if (SWEEP) expect(never, 'the events that never happened').toEqual([])
 }, 300_000)
