@@ -1,5 +1,4 @@
-import type { Command } from 'commander'
-import { CommanderError } from 'commander'
+import { type Command, CommanderError } from 'commander'
 import { EXIT_CODE, FleetError, toFleetError } from '../protocol/errors.ts'
 import { LOCAL } from './connection/contexts/store.ts'
 import { type Context, createContext, type Terminal } from './context.ts'

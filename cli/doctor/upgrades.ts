@@ -1,6 +1,4 @@
-import { isReachable } from '../../protocol/identity/member-status.ts'
-import { capabilitiesOf } from '../../protocol/index.ts'
-import { AGENT_LAYER } from '../../protocol/rollouts/agent.ts'
+import { AGENT_LAYER, capabilitiesOf, isReachable } from '../../protocol/index.ts'
 import { isOlder } from '../version.ts'
 import { type Facts, type Finding, names } from './types.ts'
 

@@ -1,7 +1,6 @@
 import { setMaxListeners } from 'node:events'
 import pLimit from 'p-limit'
-import type { Info } from '../../protocol/api/index.ts'
-import { FleetError, type KeyPair, recordSchema, toFleetError } from '../../protocol/index.ts'
+import { FleetError, type Info, type KeyPair, recordSchema, toFleetError } from '../../protocol/index.ts'
 import { warnIfOverridden } from '../connection/contexts/actions.ts'
 import { assertContextName, readContexts } from '../connection/contexts/store.ts'
 import { nameOf, parseSshTarget, type SshTarget } from '../connection/ssh/index.ts'

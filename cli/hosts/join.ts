@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Info } from '../../protocol/api/index.ts'
-import { FleetError, type KeyPair } from '../../protocol/index.ts'
+import { FleetError, type Info, type KeyPair } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import { createInvite } from '../trust/invites/create.ts'

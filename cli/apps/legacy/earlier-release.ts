@@ -1,5 +1,4 @@
-import type { Manifest } from '../../../protocol/index.ts'
-import { findEarlierImage } from '../../../protocol/index.ts'
+import { findEarlierImage, type Manifest } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { type Measured, measureOnce, openSource } from '../../images/build/index.ts'
 import { selectionOf } from '../../images/build/selection.ts'

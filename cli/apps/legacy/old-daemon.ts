@@ -1,5 +1,4 @@
-import { FleetError } from '../../../protocol/errors.ts'
-import { type Capability, capabilitiesOf } from '../../../protocol/index.ts'
+import { type Capability, capabilitiesOf, FleetError } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 
 /** Returns the connected daemon's name and version if it lacks a capability, by default if it runs 0.1 or 0.2. */

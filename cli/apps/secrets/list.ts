@@ -1,5 +1,4 @@
-import type { SecretView } from '../../../protocol/index.ts'
-import { type Digest, FleetError } from '../../../protocol/index.ts'
+import { type Digest, FleetError, type SecretView } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { type TableColumn, tableFor } from '../../output/table.ts'
 import { plain, short, stamp } from '../../output/text.ts'

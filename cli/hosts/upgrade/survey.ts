@@ -1,5 +1,4 @@
-import { isReachable } from '../../../protocol/identity/member-status.ts'
-import { AGENT_LAYER, capabilitiesOf, type Digest, type MemberView } from '../../../protocol/index.ts'
+import { AGENT_LAYER, capabilitiesOf, type Digest, isReachable, type MemberView } from '../../../protocol/index.ts'
 import { listed } from '../../apps/deploy/preflight.ts'
 import { isOlder } from '../../version.ts'
 

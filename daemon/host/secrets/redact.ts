@@ -1,5 +1,4 @@
-import type { Evidence } from '../../../protocol/index.ts'
-import { MIN_REDACTED_LENGTH } from '../../../protocol/index.ts'
+import { type Evidence, MIN_REDACTED_LENGTH } from '../../../protocol/index.ts'
 import { disguisesOf } from './encodings.ts'
 
 const MARKER = '[redacted]'

@@ -11,8 +11,7 @@ import type { CatalogReader } from './catalog.ts'
 import { textOf } from './entry.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
-import type { SecretStore } from './store.ts'
-import { versionsInSlots } from './store.ts'
+import { type SecretStore, versionsInSlots } from './store.ts'
 import { isRemoval, newestOf } from './versions.ts'
 
 /** How many members are queried at once. */

@@ -1,6 +1,5 @@
 import type { Logger } from 'pino'
-import type { Millis, NodeId } from '../../../protocol/index.ts'
-import { AGENT_LAYER } from '../../../protocol/index.ts'
+import { AGENT_LAYER, type Millis, type NodeId } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
 import { coversApps } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'

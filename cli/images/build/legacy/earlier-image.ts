@@ -1,5 +1,4 @@
-import type { Built, Manifest } from '../../../../protocol/index.ts'
-import { findEarlierImage } from '../../../../protocol/index.ts'
+import { type Built, findEarlierImage, type Manifest } from '../../../../protocol/index.ts'
 import type { Context } from '../../../context.ts'
 import type { Content, ContentFields } from '../content.ts'
 import { measure } from '../measure.ts'

@@ -1,8 +1,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
-import type { RunDetails, Variables } from './program-record.ts'
-import { createProgramRecord } from './program-record.ts'
+import { createProgramRecord, type RunDetails, type Variables } from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
 
