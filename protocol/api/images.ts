@@ -4,6 +4,7 @@ import { counter, digest, label, nodeId, publicKey } from '../statements/fields.
 import { imageRef, list } from './fields.ts'
 
 const imageKind = manifestSchema.shape.kind
+const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
 
 export const buildSchema = z.strictObject({
   /** An absolute path on the daemon's host. */
@@ -41,10 +42,7 @@ export const spareCopySchema = z.object({
 })
 export type SpareCopy = z.infer<typeof spareCopySchema>
 
-export const builtSchema = z.object({
-  digest,
-  name: imageName,
-  version: imageVersion,
+export const builtSchema = nameAndDigest.extend({
   /** The image's size in bytes. */
   size: counter,
   chunks: counter,
@@ -76,10 +74,7 @@ export const copiesSchema = z.object({
 })
 export type Copies = z.infer<typeof copiesSchema>
 
-export const imageSchema = z.object({
-  digest,
-  name: imageName,
-  version: imageVersion,
+export const imageSchema = nameAndDigest.extend({
   kind: imageKind,
   /** The image's size in bytes. */
   size: counter,
@@ -106,12 +101,9 @@ export const imageDetailSchema = imageSchema.extend({
 })
 export type ImageDetail = z.infer<typeof imageDetailSchema>
 
-export const pinnedSchema = z.object({ digest, name: imageName, version: imageVersion, pinned: z.boolean() })
+export const pinnedSchema = nameAndDigest.extend({ pinned: z.boolean() })
 
-export const imageCopiesSchema = z.object({
-  digest,
-  name: imageName,
-  version: imageVersion,
+export const imageCopiesSchema = nameAndDigest.extend({
   copies: copiesSchema.nullable(),
   /**
    * When the newest replica order was signed, by its signer's clock, or 0 if there is none. The next order must have a
@@ -121,10 +113,7 @@ export const imageCopiesSchema = z.object({
 })
 export type ImageCopies = z.infer<typeof imageCopiesSchema>
 
-export const removedSchema = z.object({
-  digest,
-  name: imageName,
-  version: imageVersion,
+export const removedSchema = nameAndDigest.extend({
   /** The number of bytes freed. Chunks shared with other images are kept. */
   bytes: counter,
 })
@@ -136,7 +125,7 @@ export const collectSchema = z.strictObject({
   dryRun: z.boolean().default(false),
 })
 export const collectedSchema = z.object({
-  images: list(z.object({ digest, name: imageName, version: imageVersion })),
+  images: list(nameAndDigest),
   chunks: counter,
   /** The number of bytes that were freed, or that would be freed if this were not a dry run. */
   bytes: counter,
@@ -166,7 +155,6 @@ export const diffQuerySchema = z.strictObject({
   /** The earlier image to compare with. */
   since: imageRef,
 })
-const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
 /** The estimated download size of the chunks that a host lacks, after patching and compression, excluding framing. */
 const transferEstimateSchema = z.object({
   /** The download size if the host fetches from another zone or has a download rate limit. */
@@ -207,10 +195,7 @@ export const importSchema = z.strictObject({
   /** An absolute path on the daemon's host. */
   path: z.string().max(4096).startsWith('/', 'expected an absolute path'),
 })
-export const importedSchema = z.object({
-  digest,
-  name: imageName,
-  version: imageVersion,
+export const importedSchema = nameAndDigest.extend({
   /** The image's size in bytes. */
   size: counter,
   chunks: counter,
