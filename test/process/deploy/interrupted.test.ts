@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { createContext } from '../../../cli/context.ts'
 import { submitPlan } from '../../../cli/rollouts/approval.ts'
@@ -49,10 +50,11 @@ const CHANGES = ['/v1/orders', '/v1/rollouts', '/v1/policy']
 
 /** Runs fleetctl through a proxy that goes away once it has passed on the first change. */
 async function cutOff(daemon: Daemon, ...args: string[]): Promise<void> {
-  const proxy = createServer((asked, reply) => {
+  const proxy = createServer(async (asked, reply) => {
+    const body = await buffer(asked)
     const { method, url: path, headers } = asked
     const passed = request({ socketPath: daemon.socket, method, path, headers, agent: false })
-    asked.pipe(passed.on('error', () => reply.destroy()))
+    passed.on('error', () => reply.destroy()).end(body)
     passed.once('response', answer => {
       if (method === 'POST' && CHANGES.includes(path!)) proxy.close().closeAllConnections()
       else answer.pipe(reply.writeHead(answer.statusCode!, answer.headers))
