@@ -76,8 +76,8 @@ function afterSoak(view: DutyView, rollout: TimedRollout, state: Soak): DutyActi
   // Give a host that has returned time to run its checks.
   const due = state.blockedAt === undefined ? state.ends : state.blockedAt + plan.minHealthy
   if (at < due || mayStillFail(view, rollout, at - due)) return undefined
-  // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
-  return { type: 'soaked', generation, now: app.soakUntil }
+  // Name the soak, so that a node with a stale value cannot end a later one.
+  return { type: 'soaked', generation, wave: app.wave, now: app.soakUntil }
 }
 
 /**

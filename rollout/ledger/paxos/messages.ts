@@ -143,7 +143,7 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),
   z.object({ type: z.literal(UNHEALTHY), node, seat, generation: count, inconclusive, ...reason }),
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
-  z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
+  z.object({ type: z.literal('soaked'), generation: count.optional(), wave: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
   z.object({ type: z.literal('assign'), app: label, placement: placed.placement, from: assignment, to: assignment }),
   z.object({

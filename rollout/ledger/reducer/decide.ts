@@ -1,10 +1,11 @@
+import { isSoaking } from '../apps/soak.ts'
 import { capabilitiesOfLedger } from '../formats.ts'
 import { actionsOf, type Change } from '../paxos/batch.ts'
 import type { ProposerOutcome } from '../paxos/messages.ts'
-import { isRefusal } from '../rules/refusal.ts'
+import { isRefusal, refuse } from '../rules/refusal.ts'
+import { rolloutsIn } from '../state/read.ts'
 import type { ActionOf, LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
 import { apply, type GroupRules, plansNeeded, withRules } from './apply.ts'
-import { applyKeepingSoaksApart } from './soaks-apart.ts'
 
 /** The result of applying a change to a ledger value. */
 export interface Decision {
@@ -41,7 +42,8 @@ export function decide(
     if (plansNeeded(value, asked).some(id => plan(id) === undefined)) return undefined
     const { abort, rest } = splitAbort(value, asked)
     const before = afterAbort(value, abort, plan)
-    const { action, result } = applyKeepingSoaksApart(before, withRules(before, rest, rules, plan), plan)
+    const action = withRules(before, rest, rules, plan)
+    const result = refuseIfOtherSoak(before, action) ?? apply(before, action, plan)
     refusals.push(isRefusal(result) ? result : undefined)
     if (isRefusal(result)) continue
     if (abort !== undefined && before !== value) actions.push(abort)
@@ -64,6 +66,18 @@ function splitAbort(value: LedgerValue, action: LedgerAction): { abort?: ActionO
 export function afterAbort(value: LedgerValue, abort: ActionOf<'abort'> | undefined, plan: PlanLookup): LedgerValue {
   const result = abort === undefined ? value : apply(value, abort, plan)
   return isRefusal(result) ? value : result
+}
+
+/**
+ * The reducer takes any `soaked` from a soak's end on, so a delayed one could end the next stage's soak at once. Only the
+ * proposer refuses it, because the reducers of all versions must agree. Older versions name a soak only by its end.
+ */
+function refuseIfOtherSoak(value: LedgerValue, action: LedgerAction): Refusal | undefined {
+  if (action.type !== 'soaked') return undefined
+  const app = rolloutsIn(value).find(({ generation }) => generation === (action.generation ?? value.generation))
+  if (app === undefined || !isSoaking(app)) return undefined
+  const isOther = action.now > app.soakUntil || (action.wave ?? app.wave) !== app.wave
+  return isOther ? refuse('stale', 'the soak was not ended, because the request was for an earlier one') : undefined
 }
 
 /**

@@ -166,8 +166,13 @@ export type LedgerAction =
    * match the host's permits exactly, so that a delayed proposal cannot free a newer permit.
    */
   | { readonly type: 'reclaim'; readonly node: NodeId; readonly tokens: readonly number[]; readonly now: Millis }
-  /** Proposed by voters to end the soak once `soakUntil` has passed. */
-  | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
+  /** Proposed by voters to end the soak once `soakUntil` has passed. Only the proposer reads `wave`. */
+  | {
+      readonly type: 'soaked'
+      readonly generation?: number | undefined
+      readonly wave?: number | undefined
+      readonly now: Millis
+    }
   /** Proposed by voters to pause a rollout that missed its progress deadline. */
   | { readonly type: 'stall'; readonly generation?: number | undefined; readonly reason: string; readonly now: Millis }
   /** Proposed by voters to move an app's replicas. Refused unless `placement` and `from` are still current. */

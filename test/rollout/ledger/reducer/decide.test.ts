@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { millis } from '../../../../protocol/index.ts'
-import { appState, type LedgerAction } from '../../../../rollout/index.ts'
+import { appState } from '../../../../rollout/index.ts'
 import { decide } from '../../../../rollout/ledger/reducer/decide.ts'
 import { knownPlans, NODES, NOW } from '../fixtures.ts'
 import { applied } from '../formats.ts'
@@ -25,17 +25,19 @@ test.each(['per-app', 'legacy'] as const)('a late proposal to end a soak does no
   expect(appState(decide(soaking, { ...late, now: soakUntil }, context)!.value, 'app').wave).toBe(2)
 })
 
-test('a delayed result does not give the next soak the same end as the last, which would make the two look alike', () => {
-  const ledger = group()
+test.each(['per-app', 'legacy'] as const)('nor does it if both soaks have the same end (%s)', format => {
+  const ledger = group(format)
     .start('v1', { strategy: 'waves', waves: [1, 2, 3], soak: 60_000 })
     .step(NODES[0]!)
-  const late = { type: 'soaked', generation: 1, now: ledger.app().soakUntil } as const
-  const result = { type: 'already', node: NODES[1]!, generation: 1, image: ledger.plan().body.image, now: NOW } as const
+  const late = { type: 'soaked', generation: 1, wave: 0, now: ledger.app().soakUntil } as const
+  const granted = applied(ledger.value, late, grant(NODES[1]!))
+  const token = granted.nextToken - 1
+  const soaking = applied(granted, { type: 'release', node: NODES[1]!, token, outcome: 'ok', reason: '', now: NOW })
+  expect(appState(soaking, 'app')).toMatchObject({ phase: 'soaking', wave: 1, soakUntil: late.now })
+
   const context = { plan: knownPlans }
-  const rolling = applied(ledger.value, late)
-  const decision = decide(rolling, result, context)!
-  expect(appState(decision.value, 'app')).toMatchObject({ phase: 'soaking', wave: 1 })
-  expect(decide(decision.value, late, context)!.applied).toBeNull()
-  // The other voters must get the same value from the action that they are sent.
-  expect(applied(rolling, decision.applied as LedgerAction)).toEqual(decision.value)
+  expect(decide(soaking, late, context)).toMatchObject({ applied: null, refusals: [{ refused: 'stale' }] })
+  // A voter of an earlier release drops `wave`, and must still get the same value.
+  const { wave: _, ...withoutWave } = late
+  expect(decide(soaking, { ...late, wave: 1 }, context)!.value).toEqual(applied(soaking, withoutWave))
 })
