@@ -19,6 +19,8 @@ import { assertDeployerMayRun } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
 
 const SUPERSEDE_TIMEOUT_MS = 60_000
+/** A stream sends only the newest of the updates that come close together, so the one after an abort waits this long. */
+const ABORT_SHOWN_MS = 250
 /** How often a watch polls the ledger cache for a newer value. */
 const POLL_INTERVAL_MS = 25
 /** The minimum time between status updates of a watch, however fast the ledger changes. */
@@ -164,6 +166,12 @@ async function* watchRollout(
         seen !== undefined && known !== undefined && known !== seen
           ? rollouts.statusIn(known, followed)
           : await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal), followed)
+      // A superseding plan starts in the write that aborts this rollout, so no ledger value shows the abort as current.
+      const aborted = last !== undefined && status.generation > last.generation && rollouts.abortedSince(last)
+      if (aborted && sent !== '') {
+        yield aborted
+        await sleep(ABORT_SHOWN_MS)
+      }
       last = status
       followed = app ?? (isOver(status.phase) ? undefined : status.app)
     } catch (error) {

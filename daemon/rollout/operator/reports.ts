@@ -13,6 +13,7 @@ import {
   activePhase,
   appState,
   appsOf,
+  describeReason,
   isForward,
   isOver,
   type LedgerValue,
@@ -40,6 +41,8 @@ const EXPIRED = 'the plan has expired, so no more hosts are updated: abort this 
 export interface RolloutReports {
   status(group: string, signal: AbortSignal, app?: string): Promise<RolloutStatusView>
   statusIn(value: LedgerValue, app?: string): RolloutStatusView
+  /** Returns the final status of a rollout that was last seen unfinished, if it has since been superseded. */
+  abortedSince(last: RolloutStatusView): RolloutStatusView | undefined
   /** Returns the last known status of each group's newest rollout. Covers only groups with a cached ledger. */
   list(): readonly RolloutStatusView[]
   /** Returns the last known status of the unfinished rollouts other than each group's newest. */
@@ -161,6 +164,14 @@ export function createRolloutReports(
 
   return {
     statusIn,
+    abortedSince({ blocked: _b, remedy: _r, alternatives: _a, cause: _c, ...last }) {
+      const value = ledger.known(last.group)
+      if (value === undefined || last.app === undefined || isOver(last.phase)) return undefined
+      const { end } = appState(value, last.app, plans).history.find(past => past.generation === last.generation) ?? {}
+      return end?.phase === 'aborted'
+        ? { ...last, phase: end.phase, reason: describeReason(end.reason, nameOf) }
+        : undefined
+    },
     blockersOf,
     async status(group, signal, app) {
       const { ledgers, note } = await readEffective(group, app, signal)

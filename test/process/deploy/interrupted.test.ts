@@ -87,6 +87,17 @@ test('a rollback that replaces a repeated rollout goes ahead if fleetctl is cut 
   await expect.poll(() => running([device], 'radio'), POLL).toEqual(['v1'])
 })
 
+test('a command that follows a superseded rollout sees it aborted, and exits with 1', async () => {
+  for (const version of ['v1', 'v2']) expectExit(await shore.ctl(...deployOf(box, 'sonar', version)), 0)
+  const again = ['--layer', 'sonar', '--image', 'sonar:v2', '--min-healthy', '200ms', '--analysis', '1h']
+  const following = office.ctl('rollout', 'start', '--group', 'web', ...again)
+  await following.prints('soaking')
+  expectExit(await shore.ctl('rollback', 'sonar'), 0)
+  const result = await following
+  expectExit(result, 1)
+  expect(result.stderr).toContain('is aborted')
+})
+
 test('a deploy that supersedes a rollout goes ahead if fleetctl is cut off', async () => {
   expectExit(await shore.ctl(...deployOf(box, 'nav', 'v1')), 0)
   device.kill('SIGKILL')

@@ -375,6 +375,7 @@ test('the OpenAPI document lists every route with its parameters and body', asyn
     'coordination',
     'placement',
     'allowDataLoss',
+    'supersedes',
     'select',
   ])
 })
