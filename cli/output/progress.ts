@@ -11,11 +11,16 @@ interface Output {
 }
 
 /** A progress line on standard error. It is redrawn in place on a terminal, and otherwise printed periodically. */
-export function progressLine({ json, terminal: { stderr } }: Output) {
+export interface ProgressLine {
+  draw(text: string): void
+  clear(): void
+}
+
+export function progressLine({ json, terminal: { stderr } }: Output): ProgressLine {
   let isDrawn = false
   let loggedAt = performance.now()
   return {
-    draw(text: string): void {
+    draw(text) {
       if (json) return
       if (stderr.isTTY === true) {
         isDrawn = true
@@ -25,7 +30,7 @@ export function progressLine({ json, terminal: { stderr } }: Output) {
         stderr.write(`${text.replace(/[█░]+ /, '')}\n`)
       }
     },
-    clear: (): void => void (isDrawn && stderr.write('\r\x1b[K')),
+    clear: () => void (isDrawn && stderr.write('\r\x1b[K')),
   }
 }
 

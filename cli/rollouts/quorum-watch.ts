@@ -32,11 +32,24 @@ function stateOf(lost: GroupVoters | undefined, permits: RolloutStatusView['perm
   return lost.mayBeSlow === true ? 'slow' : 'lost'
 }
 
+export interface QuorumWatch {
+  /**
+   * Records a rollout status and returns it for display, without the warning about missing voters if those voters are
+   * only rebooting.
+   */
+  update(status: RolloutStatusView): Promise<RolloutStatusView>
+}
+
 /**
  * Prints a line whenever the group loses or regains its quorum, until the signal aborts. Skips querying the voters
  * while the rollout makes progress, because ledger writes prove that there is a quorum.
  */
-export function watchQuorum(context: Context, group: string, print: (line: string) => void, signal: AbortSignal) {
+export function watchQuorum(
+  context: Context,
+  group: string,
+  print: (line: string) => void,
+  signal: AbortSignal,
+): QuorumWatch {
   let state: QuorumState = 'quorum'
   let permits: RolloutStatusView['permits'] = []
   let progress = ''
@@ -79,11 +92,7 @@ export function watchQuorum(context: Context, group: string, print: (line: strin
   let timer = setTimeout(tick, INTERVAL_MS)
   signal.addEventListener('abort', () => clearTimeout(timer), { once: true })
   return {
-    /**
-     * Records a rollout status and returns it for display, without the warning about missing voters if those voters are
-     * only rebooting.
-     */
-    async update(status: RolloutStatusView): Promise<RolloutStatusView> {
+    async update(status) {
       permits = status.permits
       progress = `${status.ok} ${permits.map(({ token }) => token)}`
       if (status.stale !== true || permits.every(({ rebootBy }) => rebootBy === undefined)) return status

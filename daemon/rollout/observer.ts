@@ -30,6 +30,16 @@ import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
 
+/**
+ * Subscribes to the ledger, and passes each value to the layers, the drain manager, this node's voter duties and the
+ * audit log.
+ */
+export interface LedgerObserver {
+  observe(value: LedgerValue): void
+  tagsChanged(): void
+  stop(): void
+}
+
 export interface LedgerObserverInit {
   readonly ledger: Ledger
   readonly layers: LayerSet
@@ -41,11 +51,7 @@ export interface LedgerObserverInit {
   readonly audited: ReadonlyMap<string, string>
 }
 
-/**
- * Subscribes to the ledger, and passes each value to the layers, the drain manager, this node's voter duties and the
- * audit log.
- */
-export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit) {
+export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit): LedgerObserver {
   const { network, directory: members, audit, now, log } = node
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger

@@ -57,15 +57,21 @@ export interface AuditReport {
   readonly problems: readonly AuditProblem[]
 }
 
+/** Examines a log line by line. */
+export interface AuditCheck {
+  take(line: string): ReadLine
+  end(): AuditReport
+}
+
 /** The maximum number of problems reported for one log. */
 const MAX_PROBLEMS = 64
 
 /**
- * Verifies a node's audit log, line by line. The hash chain reveals changed, removed and reordered entries; the signed
- * heads that peers stored reveal a log that was truncated or rewritten as a whole. Entries may be missing at the start
- * only if a `log-trimmed` entry accounts for them.
+ * Verifies a node's audit log. The hash chain reveals changed, removed and reordered entries; the signed heads that
+ * peers stored reveal a log that was truncated or rewritten as a whole. Entries may be missing at the start only if a
+ * `log-trimmed` entry accounts for them.
  */
-export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]) {
+export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): AuditCheck {
   const problems: AuditProblem[] = []
   const signed = new Map<number, SignedHead[]>()
   for (const head of heads) signed.set(head.seq, [...(signed.get(head.seq) ?? []), head])
@@ -115,7 +121,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]) {
   }
 
   return {
-    take(line: string): ReadLine {
+    take(line) {
       const read = readLine(line)
       const { entry } = read
       if (entry === undefined) {
@@ -139,7 +145,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]) {
       tip = read.actual
       return read
     },
-    end(): AuditReport {
+    end() {
       const end = last?.seq ?? 0
       if (broken.length > 0) report(end + 1, DAMAGED)
       if (first !== undefined && first.seq > 1 && trimmed.get(first.seq - 1) !== first.previous)

@@ -4,7 +4,17 @@ import { type ChunkRef, type NodeId, sha256 } from '../../protocol/index.ts'
  * Elects the downloader that fetches each chunk for its group. It uses rendezvous hashing (Thaler and Ravishankar,
  * 1998), so that all downloaders reach the same result.
  */
-export function createOwners(self: NodeId, chunks: readonly ChunkRef[]) {
+export interface Owners {
+  /** Sets the other members of the group. */
+  regroup(others: readonly NodeId[]): void
+  isOther(index: number): boolean
+  /** Whether this node ranks among the first `places` group members that lack the chunk. */
+  isAmongFirst(index: number, places: number, lacks: (node: NodeId) => boolean): boolean
+  /** Forgets which downloader was elected to fetch a chunk. Call it once the chunk has arrived. */
+  forget(index: number): void
+}
+
+export function createOwners(self: NodeId, chunks: readonly ChunkRef[]): Owners {
   /** The owner of each chunk, cached until the set of downloaders changes. */
   const owners = new Map<number, NodeId>()
   // Chunk keys and node keys both come from SHA-256, so mixing four bytes of each is enough for a score.
@@ -28,8 +38,7 @@ export function createOwners(self: NodeId, chunks: readonly ChunkRef[]) {
   }
 
   return {
-    /** Sets the other members of the group. */
-    regroup(others: readonly NodeId[]): void {
+    regroup(others) {
       const all = [self, ...others]
       if (all.length === group.length && all.every((id, at) => id === group[at])) return
       group = all
@@ -37,7 +46,7 @@ export function createOwners(self: NodeId, chunks: readonly ChunkRef[]) {
       groupKeys = Uint32Array.from(all, id => known.get(id)!)
       owners.clear()
     },
-    isOther(index: number): boolean {
+    isOther(index) {
       if (group.length === 1) return false
       let owner = owners.get(index)
       if (owner === undefined) {
@@ -46,15 +55,13 @@ export function createOwners(self: NodeId, chunks: readonly ChunkRef[]) {
       }
       return owner !== self
     },
-    /** Whether this node ranks among the first `places` group members that lack the chunk. */
-    isAmongFirst(index: number, places: number, lacks: (node: NodeId) => boolean): boolean {
+    isAmongFirst(index, places, lacks) {
       const mine = scoreOf(index, own)
       let before = 0
       for (let at = 0; at < groupKeys.length && before < places; at++)
         if (scoreOf(index, groupKeys[at]!) > mine && lacks(group[at]!)) before += 1
       return before < places
     },
-    /** Forgets which downloader was elected to fetch a chunk. Call it once the chunk has arrived. */
-    forget: (index: number): void => void owners.delete(index),
+    forget: index => void owners.delete(index),
   }
 }

@@ -19,10 +19,27 @@ export interface LauncherRollback {
   readonly reason: string
 }
 
+export interface LauncherFiles {
+  /** The slot that the launcher starts, or null for the fleetd installed by the system package. */
+  current(): Promise<string | null>
+  trial(): Promise<Trial | undefined>
+  refused(): Promise<LauncherRollback | undefined>
+  /** Sets a trial period for the next fleetd that the launcher starts. Must be called before `point`. */
+  beginTrial(trial: Trial): Promise<void>
+  /** Makes the launcher start this slot's fleetd from now on. Throws `refused` if the slot has no such executable. */
+  point(slot: string): Promise<void>
+  /** Makes the launcher start the packaged fleetd from now on. */
+  unpoint(): Promise<void>
+  /** Ends the running fleetd's trial period, so that the launcher does not roll it back. */
+  endTrial(): Promise<void>
+  /** Clears the record of a rollback, so that the slot can be tried again. */
+  clearRollback(): Promise<void>
+}
+
 const NONE = '-'
 
 /** `directory` is the layer's directory, and `program` the path of fleetd within a slot. */
-export function createLauncherFiles(directory: string, program: string) {
+export function createLauncherFiles(directory: string, program: string): LauncherFiles {
   const folder = join(directory, 'launch')
   const file = (name: string): string => join(folder, name)
   const targetOf = (slot: string | null): string => (slot === null ? NONE : `../slots/${slot}/${program}`)
@@ -32,19 +49,14 @@ export function createLauncherFiles(directory: string, program: string) {
   }
 
   return {
-    /** The slot that the launcher starts, or null for the fleetd installed by the system package. */
-    async current(): Promise<string | null> {
+    async current() {
       await mkdir(folder, { recursive: true, mode: 0o755 })
       return slotOf(await unlessMissing(readlink(file('current'))))
     },
-    trial: async (): Promise<Trial | undefined> => parseTrial(await unlessMissing(readFile(file('trial'), 'utf8'))),
-    refused: async (): Promise<LauncherRollback | undefined> =>
-      parseRefused(await unlessMissing(readFile(file('refused'), 'utf8'))),
-    /** Sets a trial period for the next fleetd that the launcher starts. Must be called before `point`. */
-    beginTrial: ({ seconds, back }: Trial): Promise<void> =>
-      writeDurably(file('trial'), `${seconds} ${targetOf(back)}\n`),
-    /** Makes the launcher start this slot's fleetd from now on. Throws `refused` if the slot has no such executable. */
-    async point(slot: string): Promise<void> {
+    trial: async () => parseTrial(await unlessMissing(readFile(file('trial'), 'utf8'))),
+    refused: async () => parseRefused(await unlessMissing(readFile(file('refused'), 'utf8'))),
+    beginTrial: ({ seconds, back }) => writeDurably(file('trial'), `${seconds} ${targetOf(back)}\n`),
+    async point(slot) {
       await access(join(folder, targetOf(slot)), constants.X_OK).catch(error => {
         throw new FleetError('refused', `the image has no executable ${program}; check the layer's "program" setting`, {
           cause: error,
@@ -56,12 +68,9 @@ export function createLauncherFiles(directory: string, program: string) {
       await rename(next, file('current'))
       await syncDirectory(folder)
     },
-    /** Makes the launcher start the packaged fleetd from now on. */
-    unpoint: (): Promise<void> => remove('current'),
-    /** Ends the running fleetd's trial period, so that the launcher does not roll it back. */
-    endTrial: (): Promise<void> => remove('trial'),
-    /** Clears the record of a rollback, so that the slot can be tried again. */
-    clearRollback: (): Promise<void> => remove('refused'),
+    unpoint: () => remove('current'),
+    endTrial: () => remove('trial'),
+    clearRollback: () => remove('refused'),
   }
 }
 

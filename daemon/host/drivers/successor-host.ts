@@ -10,6 +10,19 @@ const POLL_INTERVAL_MS = 500
 
 type SuccessorStatus = { node: NodeId | undefined; health: Health; reason: string }
 
+/** Launches and watches this host's successor, then terminates either host. The caller must serialize the steps. */
+export interface SuccessorHost {
+  /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
+  launch(image: Digest, cwd: string): Promise<void>
+  status(): SuccessorStatus | undefined
+  /** Polls the successor's health, if a successor was launched. */
+  watch(): void
+  /** Terminates the successor. */
+  abandon(host: string): Promise<void>
+  /** Terminates this host. */
+  retire(): Promise<void>
+}
+
 interface OldHost {
   readonly image: Digest | undefined
   readonly stopping: AbortSignal
@@ -18,8 +31,7 @@ interface OldHost {
   onChange(): void
 }
 
-/** Launches and watches this host's successor, then terminates either host. The caller must serialize the steps. */
-export function createSuccessorHost(config: InstanceConfig, init: DriverInit, old: OldHost) {
+export function createSuccessorHost(config: InstanceConfig, init: DriverInit, old: OldHost): SuccessorHost {
   const { directory, layer, log } = init
   const { image: hostImage, file, environment, stopping, onChange } = old
   const succession = init.succession as Succession
@@ -65,8 +77,7 @@ export function createSuccessorHost(config: InstanceConfig, init: DriverInit, ol
   }
 
   return {
-    /** Launches a successor from the image unpacked in `cwd`. A repeated call uses the same host name. */
-    async launch(image: Digest, cwd: string): Promise<void> {
+    async launch(image, cwd) {
       const before = file().get().launch
       if (before !== null && before.image !== image)
         throw new FleetError(
@@ -83,16 +94,13 @@ export function createSuccessorHost(config: InstanceConfig, init: DriverInit, ol
       watch()
     },
     status: successorStatus,
-    /** Polls the successor's health, if a successor was launched. */
     watch,
-    /** Terminates the successor. */
-    async abandon(host: string): Promise<void> {
+    async abandon(host) {
       await terminate(host)
       succession.forget(host)
       await file().change(record => ({ ...record, launch: null }))
       watch()
     },
-    /** Terminates this host. */
-    retire: (): Promise<void> => terminate(succession.name),
+    retire: () => terminate(succession.name),
   }
 }

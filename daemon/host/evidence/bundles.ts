@@ -16,13 +16,20 @@ export interface EvidenceBundle {
   readonly evidence: Pick<Evidence, 'node' | 'name' | 'layer' | 'version' | 'at' | 'cause' | 'reason'>
 }
 
+/** Evidence bundles on this disk, from this node and from peers. Each file is named by its digest. */
+export interface EvidenceBundles {
+  list(): readonly EvidenceBundle[]
+  has(digest: Digest): boolean
+  /** Stores a bundle durably, and returns the bundles that were evicted to make room. Idempotent. */
+  put(digest: Digest, bytes: Uint8Array, evidence: Evidence): Promise<readonly EvidenceBundle[]>
+  /** Reads a bundle of diagnostic data. Returns undefined if it is missing or damaged. */
+  get(digest: Digest): Promise<Uint8Array | undefined>
+}
+
 const NAME = /^([0-9a-f]{64})\.json$/
 
-/**
- * Opens the store in `folder` for evidence bundles from this node and from peers. Each file is named by its digest.
- * Damaged bundles are logged and left on disk.
- */
-export async function openBundles(folder: string, log: Logger) {
+/** Opens the bundle store in `folder`. Damaged bundles are logged and left on disk. */
+export async function openBundles(folder: string, log: Logger): Promise<EvidenceBundles> {
   const known = new Map<Digest, EvidenceBundle>()
   const pathOf = (digest: Digest): string => join(folder, `${digest}.json`)
   const summary = (digest: Digest, bytes: number, evidence: Evidence): EvidenceBundle => {
@@ -61,10 +68,9 @@ export async function openBundles(folder: string, log: Logger) {
   }
 
   return {
-    list: (): readonly EvidenceBundle[] => [...known.values()],
-    has: (digest: Digest): boolean => known.has(digest),
-    /** Stores a bundle durably, and returns the bundles that were evicted to make room. Idempotent. */
-    async put(digest: Digest, bytes: Uint8Array, evidence: Evidence): Promise<readonly EvidenceBundle[]> {
+    list: () => [...known.values()],
+    has: digest => known.has(digest),
+    async put(digest, bytes, evidence) {
       if (known.has(digest)) return []
       await writeDurably(pathOf(digest), bytes)
       known.set(digest, summary(digest, bytes.byteLength, evidence))
@@ -76,8 +82,7 @@ export async function openBundles(folder: string, log: Logger) {
       }
       return gone
     },
-    /** Reads a bundle of diagnostic data. Returns undefined if it is missing or damaged. */
-    async get(digest: Digest): Promise<Uint8Array | undefined> {
+    async get(digest) {
       if (!known.has(digest)) return undefined
       const bytes = await readFile(pathOf(digest)).catch(() => undefined)
       return bytes !== undefined && sha256(bytes) === digest ? bytes : undefined

@@ -20,7 +20,13 @@ export function withoutStaleAbsences(occurrence: BusEvent, all: () => readonly M
 }
 
 /** Batches member events, so that a failed rack runs a script once and not forty times. */
-export function createMemberEventBatcher(now: () => Millis, emit: (batch: MemberBatch) => void) {
+export interface MemberEventBatcher {
+  add(batch: MemberBatch): void
+  /** Drops the pending events. */
+  stop(): void
+}
+
+export function createMemberEventBatcher(now: () => Millis, emit: (batch: MemberBatch) => void): MemberEventBatcher {
   const coalescer = createCoalescer<{ event: MembersEvent; member: MemberSnapshot }>(({ member }) => member.id, {
     ...COALESCE,
     merge: lastOfMember,
@@ -47,11 +53,10 @@ export function createMemberEventBatcher(now: () => Millis, emit: (batch: Member
   }
 
   return {
-    add({ event, members }: MemberBatch): void {
+    add({ event, members }) {
       for (const member of members) emitAll(coalescer.add(now(), { event, member }))
       arm()
     },
-    /** Drops the pending events. */
-    stop: (): void => clearTimeout(timer),
+    stop: () => clearTimeout(timer),
   }
 }

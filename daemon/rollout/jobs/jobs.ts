@@ -24,14 +24,25 @@ const MAX_DELAY_MS = 60_000
 const STOP_TIMEOUT_MS = 30_000
 const REPORT_TIMEOUT_MS = 5_000
 
+/** The pre-deploy commands and scheduled jobs of all apps on this host. */
+export interface Jobs {
+  /** Call when a layer changes, or when the host goes into or out of service. */
+  changed(): void
+  /**
+   * Stops the runs in progress and reports them to the ledger, so their jobs do not wait for this host once it is gone.
+   */
+  endAll(): Promise<void>
+  /** Stops scheduling. Runs in progress continue, and the next daemon process takes them over. */
+  stop(): Promise<void>
+}
+
 export interface JobsInit {
   readonly layers: Pick<LayerSet, 'all' | 'drivers' | 'subscribe'>
   readonly ledger: Pick<Ledger, 'propose'>
   readonly isOutOfService: () => boolean
 }
 
-/** The pre-deploy commands and scheduled jobs of all apps on this host. */
-export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }: JobsInit) {
+export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }: JobsInit): Jobs {
   const { network, directory, audit, random } = node
   const apps = new Map<string, AppJobs>()
   let observed: ObservedLedger | undefined
@@ -116,13 +127,8 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     changed()
   })
   return {
-    /** Call when a layer changes, or when the host goes into or out of service. */
     changed,
-    /**
-     * Stops the runs in progress and reports them to the ledger, so their jobs do not wait for this host once it is
-     * gone.
-     */
-    async endAll(): Promise<void> {
+    async endAll() {
       isEnding = true
       update()
       const stopped = Promise.all([...layers.drivers.values()].map(({ tasks }) => tasks?.stopAll()))
@@ -130,8 +136,7 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
       const limit = timeLimit(REPORT_TIMEOUT_MS)
       await Promise.all([...apps.values()].map(jobs => jobs.untilIdle(limit)))
     },
-    /** Stops scheduling. Runs in progress continue, and the next daemon process takes them over. */
-    async stop(): Promise<void> {
+    async stop() {
       isStopped = true
       await Promise.all([...apps.values()].map(jobs => jobs.stop()))
     },

@@ -26,6 +26,22 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
  */
 const servingSchema = z.object({ serving: z.literal(true) })
 
+/** Performs the drain state machine's effects on this host's disk, services and layers. */
+export interface DrainSteps {
+  /** The record of a drain in progress that was on disk at startup, or null if there was none. */
+  readonly stored: DrainIntent | null
+  /** Call when a host that is in service gets the permit for a drain. */
+  begin(): void
+  persist(intent: DrainIntent | null): Promise<DrainInput | undefined>
+  /** Waits for replicas to move, then withdraws the services and runs the drain hooks. */
+  leave(signal: AbortSignal): Promise<DrainInput>
+  comeBack(signal: AbortSignal): Promise<DrainInput>
+  /** Whether the host is still serving because the drain is waiting for its replicas to move. */
+  isServing(): boolean
+  /** Names the replicas that are moving; '' if none is. */
+  waitingFor(): string
+}
+
 export interface DrainStepsInit {
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   readonly layers: readonly Pick<Layer, 'name' | 'drain' | 'undrain'>[]
@@ -37,8 +53,7 @@ export interface DrainStepsInit {
   readonly log: Logger
 }
 
-/** Performs the drain state machine's effects on this host's disk, services and layers. */
-export async function openDrainSteps(init: DrainStepsInit) {
+export async function openDrainSteps(init: DrainStepsInit): Promise<DrainSteps> {
   const { store, layers, evacuation, log } = init
   const bytes = await store.readFile(DRAIN_FILE)
   const record = bytes === undefined ? null : decode(bytes, LIMITS.record)
@@ -99,20 +114,15 @@ export async function openDrainSteps(init: DrainStepsInit) {
   }
 
   return {
-    /** The record of a drain in progress that was on disk at startup, or null if there was none. */
     stored: intent,
     persist,
-    /** Waits for replicas to move, then withdraws the services and runs the drain hooks. */
     leave,
     comeBack,
-    /** Call when a host that is in service gets the permit for a drain. */
-    begin(): void {
+    begin() {
       isServing = evacuation.pending().length > 0
     },
-    /** Whether the host is still serving because the drain is waiting for its replicas to move. */
-    isServing: (): boolean => isServing,
-    /** Names the replicas that are moving; '' if none is. */
-    waitingFor(): string {
+    isServing: () => isServing,
+    waitingFor() {
       const apps = isServing && intent?.act === 'leave' ? evacuation.pending() : []
       return apps.length === 0 ? '' : `moving ${apps.join(', ')} to other hosts first`
     },

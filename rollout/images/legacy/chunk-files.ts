@@ -10,12 +10,19 @@ const MAX_CONCURRENT_REMOVALS = 16
  * The store format that preceded packs: one file per chunk, `chunks/ab/<hex>`. No fleetd version migrates these files,
  * so an upgraded data directory can still hold them. The store reads and removes them, but never creates new ones.
  */
-export function legacyChunkFiles(root: string) {
+export interface LegacyChunkFiles {
+  /** Lists the chunks with their lengths in bytes. */
+  list(lengthOf: (chunk: Digest) => number | undefined): Promise<[Digest, number][]>
+  /** The file's unverified content. Undefined if there is no file. */
+  read(chunk: Digest): Promise<Buffer | undefined>
+  remove(chunks: readonly Digest[]): Promise<void>
+}
+
+export function legacyChunkFiles(root: string): LegacyChunkFiles {
   const removing = pLimit(MAX_CONCURRENT_REMOVALS)
   const pathOf = (chunk: Digest): string => join(root, chunk.slice(0, 2), chunk)
   return {
-    /** Lists the chunks with their lengths in bytes. */
-    async list(lengthOf: (chunk: Digest) => number | undefined): Promise<[Digest, number][]> {
+    async list(lengthOf) {
       const found: [Digest, number][] = []
       for (const folder of await readdir(root).catch(() => [])) {
         const names = /^[0-9a-f]{2}$/.test(folder) ? await readdir(join(root, folder)) : []
@@ -28,15 +35,14 @@ export function legacyChunkFiles(root: string) {
       if (found.length === 0) await rm(root, { recursive: true, force: true })
       return found
     },
-    /** The file's unverified content. Undefined if there is no file. */
-    read: (chunk: Digest): Promise<Buffer | undefined> =>
+    read: chunk =>
       readFile(pathOf(chunk)).catch((error: NodeJS.ErrnoException) => {
         if (error.code === 'ENOENT') return undefined
         // Treat an unreadable sector as corruption, so that the chunk is fetched again.
         if (error.code === 'EIO') return Buffer.alloc(0)
         throw toFleetError(error)
       }),
-    async remove(chunks: readonly Digest[]): Promise<void> {
+    async remove(chunks) {
       await Promise.all(chunks.map(chunk => removing(() => rm(pathOf(chunk), { force: true }))))
     },
   }

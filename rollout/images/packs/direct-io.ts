@@ -10,6 +10,19 @@ const WASM_PAGE_BYTES = 64 * 1024
 
 declare const WebAssembly: { Memory: new (pages: { initial: number; maximum: number }) => { buffer: ArrayBuffer } }
 
+/** Appends to a file with O_DIRECT, bypassing the page cache. Calls must not overlap. */
+export interface DirectEnd {
+  /**
+   * Writes at `position` and pads with zeros to a block boundary. Returns false, possibly after a partial write, if
+   * direct I/O is unsupported. Rejects on any other system error.
+   */
+  write(parts: readonly Uint8Array[], position: number): Promise<boolean>
+  /** Discards the cached copy of the file's last blocks. Call it after writing to the file by other means. */
+  changed(): void
+  /** Closes the descriptor. The next write reopens it. */
+  close(): Promise<void>
+}
+
 /** An idle aligned buffer, kept for reuse until the next full garbage collection. */
 let spare: WeakRef<ArrayBuffer> | undefined
 
@@ -31,8 +44,7 @@ function takeAligned(): Buffer<ArrayBuffer> | undefined {
   }
 }
 
-/** Appends to a file with O_DIRECT, bypassing the page cache. Calls must not overlap. */
-export function directEndOf(path: string) {
+export function directEndOf(path: string): DirectEnd {
   let opened: FileHandle | undefined
   let isPossible = constants.O_DIRECT !== undefined
   /** The last blocks written. The next write starts partway through one of them, and must rewrite that whole block. */
@@ -71,11 +83,7 @@ export function directEndOf(path: string) {
   }
 
   return {
-    /**
-     * Writes at `position` and pads with zeros to a block boundary. Returns false, possibly after a partial write, if
-     * direct I/O is unsupported. Rejects on any other system error.
-     */
-    async write(parts: readonly Uint8Array[], position: number): Promise<boolean> {
+    async write(parts, position) {
       if (!isPossible) return false
       opened ??= await open(path, constants.O_RDWR | constants.O_DIRECT).catch(() => undefined)
       const aligned = opened && takeAligned()
@@ -93,12 +101,10 @@ export function directEndOf(path: string) {
       }
       return isPossible
     },
-    /** Discards the cached copy of the file's last blocks. Call it after writing to the file by other means. */
-    changed(): void {
+    changed() {
       last = undefined
     },
-    /** Closes the descriptor. The next write reopens it. */
-    async close(): Promise<void> {
+    async close() {
       const file = opened
       opened = undefined
       last = undefined

@@ -9,11 +9,17 @@ const MIN_SPACING_BITS = 6
 /** The number of bytes that a fingerprint covers, which equals the window size of the rolling gear hash. */
 const SPAN_BYTES = 32
 
-/**
- * Finds the chunks that share content with a given chunk, using fingerprints at content-defined positions. Pure.
- * The index starts empty, and is sized for chunks that total `totalBytes`.
- */
-export function createSimilarityIndex(totalBytes: number) {
+/** Finds the chunks that share content with a given chunk, using fingerprints at content-defined positions. Pure. */
+export interface SimilarityIndex {
+  fingerprintsOf(bytes: Uint8Array): number[]
+  /** Maps each fingerprint to this chunk, replacing any earlier chunk with the same fingerprint. */
+  add(chunk: number, fingerprints: readonly number[]): void
+  /** Returns the chunks with any of these fingerprints, best match first, and the share of fingerprints matched. */
+  matches(fingerprints: readonly number[]): { chunks: number[]; similarity: number }
+}
+
+/** Creates an empty similarity index, sized for chunks that total `totalBytes`. */
+export function createSimilarityIndex(totalBytes: number): SimilarityIndex {
   const sizeBits = Math.ceil(Math.log2(Math.max(totalBytes, 2 ** 16)))
   const spacingBits = Math.max(MIN_SPACING_BITS, sizeBits + 1 - MAX_SLOT_BITS)
   const slotBits = sizeBits + 1 - spacingBits
@@ -22,16 +28,14 @@ export function createSimilarityIndex(totalBytes: number) {
   const slotOf = (fingerprint: number): number => fingerprint >>> (32 - slotBits)
 
   return {
-    fingerprintsOf: (bytes: Uint8Array): number[] => sample(bytes, -1 << (32 - spacingBits)),
-    /** Maps each fingerprint to this chunk, replacing any earlier chunk with the same fingerprint. */
-    add(chunk: number, fingerprints: readonly number[]): void {
+    fingerprintsOf: bytes => sample(bytes, -1 << (32 - spacingBits)),
+    add(chunk, fingerprints) {
       for (const fingerprint of fingerprints) {
         keys[slotOf(fingerprint)] = fingerprint
         chunks[slotOf(fingerprint)] = chunk
       }
     },
-    /** Returns the chunks with any of these fingerprints, best match first, and the share of fingerprints matched. */
-    matches(fingerprints: readonly number[]): { chunks: number[]; similarity: number } {
+    matches(fingerprints) {
       const votes = new Map<number, number>()
       const distinct = new Set(fingerprints)
       for (const fingerprint of distinct) {

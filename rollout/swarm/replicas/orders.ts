@@ -3,11 +3,17 @@ import type { CopiesOrder, Digest, Statement } from '../../../protocol/index.ts'
 type Order = Statement<CopiesOrder>
 
 /** Keeps the newest replica order for each image, even if orders arrive out of sequence or more than once. */
-export function createCopyOrders() {
+export interface CopyOrders {
+  /** Records an order. Returns false if the same order, or a newer one for that image, is already known. */
+  take(order: Order): boolean
+  get(image: Digest): Order | undefined
+  all(): readonly Order[]
+}
+
+export function createCopyOrders(): CopyOrders {
   const newest = new Map<Digest, Order>()
   return {
-    /** Records an order. Returns false if the same order, or a newer one for that image, is already known. */
-    take(order: Order): boolean {
+    take(order) {
       const before = newest.get(order.body.image)
       if (
         before !== undefined &&
@@ -17,7 +23,7 @@ export function createCopyOrders() {
       newest.set(order.body.image, order)
       return true
     },
-    get: (image: Digest): Order | undefined => newest.get(image),
-    all: (): readonly Order[] => [...newest.values()],
+    get: image => newest.get(image),
+    all: () => [...newest.values()],
   }
 }

@@ -1,12 +1,29 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
-import { createProgramRecord, type RunDetails, type Variables } from './program-record.ts'
+import { createProgramRecord, type ProgramRecord, type RunDetails, type Variables } from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
 
 /** Records each run on disk, and finds it again after the daemon has restarted. */
-export function createRunRecovery(directory: string, files: SparedFiles | undefined, signal: AbortSignal, log: Logger) {
+export interface RunRecovery {
+  /** Call before the run is spawned. */
+  begin(name: string, cwd: string): Promise<unknown>
+  recordRun(name: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
+  /** Returns the host variables recorded for the run that an earlier daemon left running. */
+  variables(): Promise<Variables | undefined>
+  /** Tries again to record the current run, if that failed. */
+  flush(): Promise<void>
+  clear(): Promise<void>
+  findRunning(grace: number, uid?: number): ReturnType<ProgramRecord['find']>
+}
+
+export function createRunRecovery(
+  directory: string,
+  files: SparedFiles | undefined,
+  signal: AbortSignal,
+  log: Logger,
+): RunRecovery {
   const record = createProgramRecord(join(directory, 'program.json'), files)
   /** Retries saving the current run's record. Set only after a failed save. */
   let recordAgain: (() => Promise<void>) | undefined
@@ -56,14 +73,11 @@ export function createRunRecovery(directory: string, files: SparedFiles | undefi
   }
 
   return {
-    /** Call before the run is spawned. */
-    begin: (name: string, cwd: string): Promise<unknown> => recorded(record.begin(name, cwd)),
+    begin: (name, cwd) => recorded(record.begin(name, cwd)),
     recordRun,
-    /** Returns the host variables recorded for the run that an earlier daemon left running. */
-    variables: async (): Promise<Variables | undefined> => (await record.find())?.variables,
-    /** Tries again to record the current run, if that failed. */
-    flush: async (): Promise<void> => recordAgain?.(),
-    async clear(): Promise<void> {
+    variables: async () => (await record.find())?.variables,
+    flush: async () => recordAgain?.(),
+    async clear() {
       recordAgain = undefined
       if (!signal.aborted) await record.clear()
     },

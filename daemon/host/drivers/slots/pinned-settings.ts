@@ -15,24 +15,32 @@ export interface Pin {
 }
 
 /** Stores the run settings that each slot's image was started with, so that a rollback restores the settings too. */
-export function createPinnedSettings(file: string, files: SparedFiles = PLAIN_FILES) {
+export interface PinnedSettings {
+  load(): Promise<void>
+  get(image: Digest): Pin | undefined
+  isEmpty(): boolean
+  /** Saves an image's settings. Resolves once they are on disk. */
+  set(image: Digest, pin: Pin): Promise<void>
+  /** Removes the settings of all images except `images`, and returns the removed entries. */
+  retain(images: readonly Digest[]): Promise<[Digest, Pin][]>
+}
+
+export function createPinnedSettings(file: string, files: SparedFiles = PLAIN_FILES): PinnedSettings {
   const inTurn = createSerialQueue()
   let pins = new Map<Digest, Pin>()
   const save = (): Promise<void> =>
     inTurn(() => files.write(file, `${JSON.stringify(Object.fromEntries(pins), null, 2)}\n`))
   return {
-    async load(): Promise<void> {
+    async load() {
       pins = await readPins(file, files)
     },
-    get: (image: Digest): Pin | undefined => pins.get(image),
-    isEmpty: (): boolean => pins.size === 0,
-    /** Saves an image's settings. Resolves once they are on disk. */
-    set(image: Digest, pin: Pin): Promise<void> {
+    get: image => pins.get(image),
+    isEmpty: () => pins.size === 0,
+    set(image, pin) {
       pins.set(image, pin)
       return save()
     },
-    /** Removes the settings of all images except `images`, and returns the removed entries. */
-    async retain(images: readonly Digest[]): Promise<[Digest, Pin][]> {
+    async retain(images) {
       const dropped = [...pins].filter(([image]) => !images.includes(image))
       for (const [image] of dropped) pins.delete(image)
       if (dropped.length > 0) await save()
