@@ -17,8 +17,7 @@ const BOTH_FORMATS = [
 
 const FAILURE_LIST = process.env.FLEETD_TEST_FAILURES
 
-const COMPARE_BYTES = 'test/support/compare-bytes.ts'
-const setupFiles = ['test/support/seed-properties.ts', COMPARE_BYTES]
+const setupFiles = ['test/support/seed-properties.ts', 'test/support/compare-bytes.ts']
 
 /** Fake timers start at a fixed time, because some timers are aligned to whole seconds of the wall clock. */
 const fakeTimers = { now: Date.UTC(2026, 0, 1) }
@@ -30,7 +29,7 @@ const SHARED: ProjectConfig = {
   env: { NODE_EXTRA_CA_CERTS: '' },
 }
 
-const SLOW: ProjectConfig = { maxWorkers: 3, setupFiles: [COMPARE_BYTES], testTimeout: 90_000, hookTimeout: 120_000 }
+const SLOW: ProjectConfig = { maxWorkers: 3, setupFiles, testTimeout: 90_000, hookTimeout: 120_000 }
 
 /** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
