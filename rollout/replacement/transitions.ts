@@ -90,24 +90,24 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
     },
     retry: reconcile,
     health: reconcile,
-    'clock-jumped'(m, _, { by }) {
+    'clock-jumped'(m, _, { by }): undefined {
       if (m.again !== null) m.again = millis(m.again + by)
     },
   },
 
   installing: {
     ...WITHOUT_PERMIT,
-    enter(m, { image }) {
+    enter(m, { image }): undefined {
       m.effects.push({ type: 'stage', image, plan: planOfImage(m, image) })
       setStatus(m, 'fetching', "no image is installed; fetching the group's current image")
     },
     retry: (m, { image }) => void m.effects.push({ type: 'stage', image, plan: planOfImage(m, image) }),
     reinstall: () => undefined,
     consent: () => undefined,
-    beside(m) {
+    beside(m): undefined {
       if (m.again !== null) m.again = m.now
     },
-    staged(m, stage, { image }) {
+    staged(m, stage, { image }): undefined {
       if (image !== stage.image) return
       const missing = unmetRequirement(m)
       stage.flips = missing === undefined
@@ -118,7 +118,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
     'stage-failed': (m, stage, { image, reason }) =>
       image === stage.image ? retryLater(m, 'fetching', reason) : undefined,
     flipped: () => IDLE,
-    'flip-failed'(m, stage, { reason }) {
+    'flip-failed'(m, stage, { reason }): undefined {
       stage.flips = false
       retryLater(m, 'starting', reason)
     },
@@ -172,7 +172,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
 
   readying: {
     ...WITHOUT_PERMIT,
-    enter(m, { wanted }) {
+    enter(m, { wanted }): undefined {
       m.effects.push({ type: 'ask-ready', image: wanted.image })
       setStatus(m, 'staged', 'running the ready hook')
     },
@@ -299,7 +299,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
       return judge(m, stage)
     },
     // The gap counts toward neither `minHealthy` nor the deadline.
-    'clock-jumped'(_, stage, { by }) {
+    'clock-jumped'(_, stage, { by }): undefined {
       stage.flippedAt = millis(stage.flippedAt + by)
       if (stage.healthySince !== null) stage.healthySince = millis(stage.healthySince + by)
     },
@@ -351,7 +351,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
 
   // Undraining may restart the service, and that must count against the budget, so it comes before the release.
   undraining: {
-    enter(m, stage) {
+    enter(m, stage): undefined {
       const { state, reason } = m.strategy.wording.cancelling
       m.failures = 0
       m.effects.push({ type: 'undrain' })
@@ -364,7 +364,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
   },
 
   reverting: {
-    enter(m, { intent }) {
+    enter(m, { intent }): undefined {
       const way = m.strategy.wayBack(m, intent)
       const isUndrain = way === 'undrain' || way === 'discard'
       m.effects.push(isUndrain ? { type: 'undrain' } : { type: 'flip', image: intent.from!, actBy: null })
@@ -390,7 +390,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
       const intent = blame(stage.intent, 'network-rechecked', m.now, isCutOff)
       return { ...stage, intent, reason: `${stage.reason}; ${finding}`, checksContact: false }
     },
-    'clock-jumped'(_, stage, { by }) {
+    'clock-jumped'(_, stage, { by }): undefined {
       stage.since = millis(stage.since + by)
     },
     leaving: leave,
@@ -412,7 +412,7 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
   },
 
   retiring: {
-    enter(m) {
+    enter(m): undefined {
       m.effects.push({ type: 'retire' })
       setStatus(m, 'draining', 'the new host has taken over; leaving the fleet and terminating this host')
     },
