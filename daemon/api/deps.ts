@@ -1,4 +1,4 @@
-// The parts of the daemon that its servers use, as five interfaces. Each consumer picks only the properties it needs.
+// The parts of the daemon that its servers use, as five interfaces. A server or route takes them as `ServerDeps`.
 import type { DocumentKind, InviteToken, KeptVote, Millis } from '../../protocol/index.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 import type { LogTap } from '../base/log.ts'

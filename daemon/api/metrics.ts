@@ -10,20 +10,12 @@ import {
 import { isOver } from '../../rollout/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
 import { nextTurn } from '../base/turns.ts'
-import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
+import type { ServerDeps } from './deps.ts'
 
 const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'config' | 'version' | 'startedAt' | 'labels'>
-  readonly cluster: Pick<ClusterDeps, 'network' | 'members'>
-  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'replicator' | 'copyOrders' | 'scrub'>
-  readonly host: Pick<HostDeps, 'handlers' | 'promises'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts'>
-}
-
 /** The Prometheus metrics at `/metrics`. Values are collected on each scrape. */
-export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | 'heapAfter'>): Registry {
+export function createMetrics(deps: ServerDeps, gc: Pick<PeriodicGc, 'collections' | 'heapAfter'>): Registry {
   const { node, cluster, host } = deps
   const { images, retention, replicator, copyOrders, scrub } = deps.images
   const { groups, rollouts } = deps.rollouts

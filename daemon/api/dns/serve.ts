@@ -1,15 +1,10 @@
 import type { Logger } from 'pino'
 import type { Random } from '../../../protocol/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Dns } from './server.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'config' | 'now'>
-  readonly cluster: Pick<ClusterDeps, 'members' | 'network'>
-}
-
 /** Loads and starts the DNS server if `--dns` is set. */
-export async function serveDns({ node, cluster }: Deps, random: Random, log: Logger): Promise<Dns | undefined> {
+export async function serveDns({ node, cluster }: ServerDeps, random: Random, log: Logger): Promise<Dns | undefined> {
   if (node.config.dns === undefined) return undefined
   const { createDns } = await import('./index.ts')
   const members = () => cluster.members()?.members() ?? []

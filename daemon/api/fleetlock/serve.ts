@@ -1,14 +1,9 @@
 import type { Logger } from 'pino'
-import type { NodeDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { FleetLock } from './fleetlock.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'config' | 'labels'>
-  readonly rollouts: Pick<RolloutDeps, 'reboots'>
-}
-
 /** Loads and starts the FleetLock server if `--fleetlock` is set. */
-export async function serveFleetLock({ node, rollouts }: Deps, log: Logger): Promise<FleetLock | undefined> {
+export async function serveFleetLock({ node, rollouts }: ServerDeps, log: Logger): Promise<FleetLock | undefined> {
   if (node.config.fleetlock === undefined) return undefined
   const { createFleetLock } = await import('./index.ts')
   const fleetlock = await createFleetLock({ reboots: rollouts.reboots, group: () => node.labels().group, log })

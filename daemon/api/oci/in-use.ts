@@ -1,12 +1,6 @@
 import type { Digest } from '../../../protocol/index.ts'
 import { targetsOf } from '../../../rollout/index.ts'
-import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
-
-export interface InUseDeps {
-  readonly cluster: Pick<ClusterDeps, 'members'>
-  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'copyOrders'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers'>
-}
+import type { ServerDeps } from '../deps.ts'
 
 /**
  * Returns a predicate that tells whether an image is in use: a member runs it, a ledger targets it, a plan may install
@@ -14,7 +8,7 @@ export interface InUseDeps {
  * of a release that is in use also counts. Returns undefined until this node is a member.
  */
 export async function imagesInUse(
-  { cluster, images, rollouts }: InUseDeps,
+  { cluster, images, rollouts }: ServerDeps,
   signal: AbortSignal,
 ): Promise<((image: Digest) => boolean) | undefined> {
   const members = cluster.members()?.members()

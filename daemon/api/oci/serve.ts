@@ -2,18 +2,12 @@ import type { Logger } from 'pino'
 import { assertMayPush } from '../../../protocol/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
-import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
-import { type InUseDeps, imagesInUse } from './in-use.ts'
+import type { ServerDeps } from '../deps.ts'
+import { imagesInUse } from './in-use.ts'
 import type { Registry } from './registry.ts'
 
-type Deps = InUseDeps & {
-  readonly node: Pick<NodeDeps, 'config' | 'dataDir'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'audit'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes'>
-}
-
 /** Loads and starts the OCI registry if `--oci` is set. */
-export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry | undefined> {
+export async function serveRegistry(deps: ServerDeps, log: Logger): Promise<Registry | undefined> {
   const { config, dataDir } = deps.node
   if (config.oci === undefined) return undefined
   const { trust, audit } = deps.cluster

@@ -30,7 +30,7 @@ import {
   sharedUsersOn,
 } from '../../rollout/apps/index.ts'
 import { memoryLimitOf } from '../../rollout/index.ts'
-import type { ClusterDeps, NodeDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { checkServices } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
@@ -47,13 +47,7 @@ const CATCHES_UP = '; it catches up with the rollout when it returns'
 
 type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'network'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts' | 'localLedgers' | 'memory'>
-}
-
-export function appHandlers({ node, cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
+export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<keyof typeof APP_ROUTES> {
   const { groups, plans, appPeers } = rollouts
   const { members } = memberFinder(cluster)
   const present = (): MemberSnapshot[] =>

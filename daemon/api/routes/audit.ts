@@ -1,17 +1,13 @@
 import { type AuditEntryView, isReachable, type NodeId, toDocument } from '../../../protocol/index.ts'
 import { causesOf } from '../../../rollout/index.ts'
-import type { ClusterDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 const DEFAULT_LIMIT = 50
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'auditor'>
-}
-
 /** Routes for audit logs. If no node is given, reads use the local log, and verification covers all live members. */
-export function auditHandlers({ cluster }: Deps) {
+export function auditHandlers({ cluster }: ServerDeps) {
   const { auditor } = cluster
   const { self } = cluster.network
   const { members, find, nameOf } = memberFinder(cluster)

@@ -1,16 +1,9 @@
 import type { Manifest } from '../../../protocol/index.ts'
-import type { ClusterDeps, ImageDeps, NodeDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread' | 'members' | 'network'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes' | 'retention'>
-  readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts' | 'appPeers'>
-}
-
 /** Routes that export and import bundles. The bundle code is loaded on first use. */
-export function bundleHandlers(deps: Deps) {
+export function bundleHandlers(deps: ServerDeps) {
   const { trust, acceptPolicy, spread } = deps.cluster
   const { store, images, pushes, retention } = deps.images
   const { plans, rollouts, appPeers } = deps.rollouts

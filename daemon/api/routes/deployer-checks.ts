@@ -24,15 +24,11 @@ import {
   serviceClashes,
 } from '../../rollout/apps/index.ts'
 import { findImage } from '../../rollout/index.ts'
-import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
+import type { ClusterDeps, ImageDeps, ServerDeps } from '../deps.ts'
 import type { Deployers } from '../http/index.ts'
 
 /** The lookups that the HTTP server needs to limit a deployer key to its grants. */
-export const createDeployers = (deps: {
-  readonly cluster: Pick<ClusterDeps, 'trust'>
-  readonly images: Pick<ImageDeps, 'images'>
-  readonly rollouts: Pick<RolloutDeps, 'groups'>
-}): Deployers => ({
+export const createDeployers = (deps: ServerDeps): Deployers => ({
   grantsOf(key) {
     const policy = deps.cluster.trust.authority()?.policy
     return policy === undefined ? [] : grantsOf(policy, [key])

@@ -1,19 +1,14 @@
 import { randomInt } from 'node:crypto'
 import { FleetError, seededRandom } from '../../../protocol/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Responder } from '../dns/responder.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
 /** How long a daemon that has just started may need to learn the members and their health again. */
 const STARTING_MS = 5_000
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'members' | 'network'>
-}
-
 /** The route that fleetd-resolver uses to resolve `.fleet` DNS names. */
-export function dnsHandlers({ node: { now }, cluster }: Deps) {
+export function dnsHandlers({ node: { now }, cluster }: ServerDeps) {
   const startedAt = now()
   const members = () => cluster.members()?.members() ?? []
   let responder: Promise<Responder> | undefined

@@ -2,18 +2,12 @@ import { type DriftReport, type DriftReportView, isReachable, type NodeId } from
 import { divergenceOf, type LayerDivergence, targetsOf } from '../../../rollout/index.ts'
 import { ledgersAhead } from '../../ledger/index.ts'
 import { observeLayer } from '../../rollout/apps/index.ts'
-import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
-  readonly host: Pick<HostDeps, 'evidence'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'nodeOrders' | 'plans' | 'rollouts' | 'appPeers' | 'localLedgers'>
-}
-
 /** Routes for drift, taints, hotfixes and evidence. */
-export function driftHandlers({ cluster, host, rollouts }: Deps) {
+export function driftHandlers({ cluster, host, rollouts }: ServerDeps) {
   const orders = rollouts.nodeOrders
   const { self } = cluster.network
   const finder = memberFinder(cluster)

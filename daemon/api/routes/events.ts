@@ -1,15 +1,11 @@
 import { toDocument } from '../../../protocol/index.ts'
 import type { Events } from '../../cluster/events/index.ts'
-import type { ClusterDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'events' | 'queries'>
-}
-
 /** Routes for user events and queries. */
-export function eventHandlers({ cluster }: Deps) {
+export function eventHandlers({ cluster }: ServerDeps) {
   const { nameOf } = memberFinder(cluster)
   const events = (): Events => {
     cluster.trust.demand()

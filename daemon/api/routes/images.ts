@@ -12,20 +12,14 @@ import {
 } from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
 import { estimateTransfer } from '../../images/index.ts'
-import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { imageFinder, nameOfImage, waitForOffer } from './image-lookup.ts'
 import { memberFinder } from './member-finder.ts'
 import { auditRefusal } from './refusals.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'spread'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'replicator' | 'copyOrders' | 'spareCopies'>
-}
-
 /** Routes for the images on this host. An image reference is `name:version`, a digest or a digest prefix. */
-export function imageHandlers(deps: Deps) {
+export function imageHandlers(deps: ServerDeps) {
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
   const { members } = memberFinder(deps.cluster)
@@ -123,7 +117,7 @@ export function imageHandlers(deps: Deps) {
 }
 
 /** Routes that copy images between members, and show where the copies are. */
-export function replicaHandlers(deps: Deps) {
+export function replicaHandlers(deps: ServerDeps) {
   const { cluster } = deps
   const { trust, network, audit } = cluster
   const { images, copyOrders } = deps.images
@@ -196,7 +190,7 @@ export function replicaHandlers(deps: Deps) {
   } satisfies Partial<ApiHandlers>
 }
 
-function copiesOf(deps: Deps, image: StoredImage['digest']): Copies | null {
+function copiesOf(deps: ServerDeps, image: StoredImage['digest']): Copies | null {
   const { cluster } = deps
   const { nameOf } = memberFinder(cluster)
   const status = deps.images.replicator.status(image)

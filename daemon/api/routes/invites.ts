@@ -1,9 +1,9 @@
-import type { ClusterDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { auditRefusal } from './refusals.ts'
 
 /** Routes that list, record and revoke invites. */
-export function inviteHandlers({ cluster }: { readonly cluster: Pick<ClusterDeps, 'invites' | 'audit'> }) {
+export function inviteHandlers({ cluster }: ServerDeps) {
   return {
     'GET /v1/invites': async () => ({ invites: await cluster.invites.list() }),
     async 'POST /v1/invites'({ body: { statement } }) {

@@ -9,17 +9,11 @@ import {
 import { appState } from '../../../rollout/index.ts'
 import { readOrThrow } from '../../rollout/index.ts'
 import { jobViews } from '../../rollout/jobs/index.ts'
-import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Handlers, OpenTunnel } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'fleetTime'>
-  readonly host: Pick<HostDeps, 'oneOffs'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
-}
-
-export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof JOB_ROUTES> {
+export function jobHandlers({ cluster, rollouts }: ServerDeps): Handlers<keyof typeof JOB_ROUTES> {
   const { members, nameOf } = memberFinder(cluster)
   return {
     async 'GET /v1/jobs/:group/:app'({ params: { group, app } }, signal) {
@@ -38,7 +32,7 @@ export function jobHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
  * Opens tunnels for remote commands. The target host verifies each command and its signatures, because this daemon only
  * relays the traffic and cannot read it.
  */
-export function runTunnel({ cluster, host }: Deps): OpenTunnel {
+export function runTunnel({ cluster, host }: ServerDeps): OpenTunnel {
   const { find } = memberFinder(cluster)
   return async (reference, deployer) => {
     const member = find(reference)

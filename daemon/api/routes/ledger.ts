@@ -1,18 +1,13 @@
 import { FleetError, NO_NODE, type NodeId, openRecovery, toDocument } from '../../../protocol/index.ts'
 import { capabilitiesOfLedger, countOverflow, targetsOf } from '../../../rollout/index.ts'
 import { permitView } from '../../rollout/index.ts'
-import type { ClusterDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 import { auditRefusal } from './refusals.ts'
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts' | 'recoveries' | 'reportVoters'>
-}
-
 /** Routes that read a group's ledger and recover it after it has lost its quorum. */
-export function ledgerHandlers({ cluster, rollouts }: Deps) {
+export function ledgerHandlers({ cluster, rollouts }: ServerDeps) {
   const { trust, audit } = cluster
   const { nameOf } = memberFinder(cluster)
   return {

@@ -4,20 +4,18 @@ import { appState, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { LogHost } from '../../host/logs/index.ts'
 import { jobLogsOf } from '../../rollout/jobs/index.ts'
-import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 /** The time limit for reading the ledger. It is short, because logs must stay available when there is no quorum. */
 const LEDGER_TIMEOUT_MS = 1_000
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
-  readonly host: Pick<HostDeps, 'logs'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans'>
-}
-
-export function logHandlers({ cluster, host, rollouts: { groups, plans } }: Deps): Handlers<keyof typeof LOG_ROUTES> {
+export function logHandlers({
+  cluster,
+  host,
+  rollouts: { groups, plans },
+}: ServerDeps): Handlers<keyof typeof LOG_ROUTES> {
   const { members, find } = memberFinder(cluster)
   return {
     async 'GET /v1/logs/:group/:app'({ params: { group, app }, query }, update, signal) {

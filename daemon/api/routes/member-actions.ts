@@ -18,18 +18,13 @@ import {
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { DialError, parseAddress, RefusedError } from '../../network/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ClusterDeps, ServerDeps } from '../deps.ts'
 import { memberFinder } from './member-finder.ts'
 
 const JOIN_TIMEOUT_MS = 5_000
 
-export interface MemberActionDeps {
-  readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'enter' | 'changeTags'>
-}
-
 /** Redeems an invite, or dials members of the current fleet. Throws `unavailable` if no address answered. */
-export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signal: AbortSignal): Promise<Joined> {
+export async function joinFleet({ cluster }: ServerDeps, join: Join, signal: AbortSignal): Promise<Joined> {
   const { members } = memberFinder(cluster)
   let addresses: readonly Address[]
   if ('token' in join) {
@@ -68,7 +63,7 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
 }
 
 /** Parses an invite token. Treats an expired token like a refused join: logs it and reports it to `fleetctl doctor`. */
-function readToken(cluster: MemberActionDeps['cluster'], text: string): InviteToken {
+function readToken(cluster: ClusterDeps, text: string): InviteToken {
   try {
     return parseToken(text, wallClock())
   } catch (error) {
@@ -88,7 +83,7 @@ function whyNotReached(error: unknown): string {
  * Marks a failed or overdue node as left. With `prune`, also removes the node from the member list. Throws `refused` if
  * the node is alive or away.
  */
-export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
+export function forceLeave({ cluster }: ServerDeps, reference: string, prune: boolean): void {
   const { members, find } = memberFinder(cluster)
   // A rebuilt host reuses its name, so apply the command to every departed member with that name.
   const gone = members()
@@ -97,7 +92,7 @@ export function forceLeave({ cluster }: MemberActionDeps, reference: string, pru
   for (const member of gone.length > 0 ? gone : [find(reference)]) dismiss(cluster, member, prune)
 }
 
-function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: MemberSnapshot, prune: boolean): void {
+function dismiss(cluster: ClusterDeps, { id, name, status }: MemberSnapshot, prune: boolean): void {
   const revoke = `only if it must never rejoin, run "fleetctl revoke ${name} --reason ..."`
   if (isReachable({ status }))
     throw new FleetError(
@@ -119,7 +114,7 @@ function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: Mem
   })
 }
 
-export async function changeTags({ cluster }: MemberActionDeps, change: TagsChange): Promise<Tags> {
+export async function changeTags({ cluster }: ServerDeps, change: TagsChange): Promise<Tags> {
   const before = memberFinder(cluster).members().record().tags
   const kept = Object.entries({ ...before, ...change.set }).filter(([key]) => !change.delete.includes(key))
   // Sorted by key, because Serf clients send tags in random order.

@@ -2,20 +2,16 @@ import type { NodeId } from '../../../protocol/index.ts'
 import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { promisesOf } from '../../host/promises/index.ts'
 import { instancesInTurns, scrapeTargets } from '../../host/services/index.ts'
-import type { HostDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
-import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from './member-actions.ts'
+import { changeTags, forceLeave, joinFleet } from './member-actions.ts'
 import { watchMembers } from './member-changes.ts'
 import { memberFinder } from './member-finder.ts'
 import { memberViews, watchedViews } from './member-views.ts'
 import { rttOf } from './rtt.ts'
 
-interface Deps extends MemberActionDeps {
-  readonly host: Pick<HostDeps, 'promises'>
-}
-
 /** Routes for members, their services, host promises and round-trip times. */
-export function memberHandlers(deps: Deps) {
+export function memberHandlers(deps: ServerDeps) {
   const { network } = deps.cluster
   const { members, find } = memberFinder(deps.cluster)
   const source = { self: network.self, members: () => members().members(), now: deps.node.now }

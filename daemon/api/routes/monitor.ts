@@ -1,15 +1,10 @@
 import { type MonitorItem, toDocument } from '../../../protocol/index.ts'
 import type { BusEvent } from '../../cluster/event-bus.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'logTap'>
-  readonly cluster: Pick<ClusterDeps, 'eventBus'>
-}
-
 /** Streams log lines, member events, user events and queries until the caller disconnects. */
-export const monitorHandlers = ({ node, cluster }: Deps) =>
+export const monitorHandlers = ({ node, cluster }: ServerDeps) =>
   ({
     async 'GET /v1/monitor'({ query }, update, signal) {
       const unsubscribers = [

@@ -3,20 +3,14 @@ import { FleetError, type Info, parseToken } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { checkNames } from '../../host/resolver/index.ts'
 import { hostsOf } from '../../host/services/index.ts'
-import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
 /** How long a leave request waits for voter roles to be transferred. Must be below fleetctl's request timeout. */
 const HAND_OFF_WAIT_MS = 8_000
 
-interface Deps {
-  readonly node: Omit<NodeDeps, 'logTap'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'checkup' | 'enter'>
-  readonly host: Pick<HostDeps, 'drift'>
-}
-
 /** Routes about this daemon itself. */
-export function nodeHandlers({ node, cluster, host }: Deps) {
+export function nodeHandlers({ node, cluster, host }: ServerDeps) {
   const { trust, network } = cluster
   const info = (): Info => {
     const labels = node.labels()

@@ -7,18 +7,13 @@ import {
   toDocument,
 } from '../../../protocol/index.ts'
 import { assertRoomForPolicy, assertRoomForRevocation } from '../../cluster/trust/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertMembersSupportPolicy } from './deployer-checks.ts'
 import { auditRefusal } from './refusals.ts'
 
-interface Deps {
-  readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'acceptPolicy' | 'acceptRevocation' | 'spread'>
-}
-
 /** Routes for the fleet's policy and its revoked nodes. */
-export function policyHandlers({ node, cluster }: Deps) {
+export function policyHandlers({ node, cluster }: ServerDeps) {
   const { trust, audit } = cluster
   const policyView = (): PolicyView => {
     const { fleet, chain, policy } = trust.demand()

@@ -13,7 +13,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
 import { findImage, lackingOf, memoryLimitOf } from '../../rollout/index.ts'
-import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
+import type { RolloutDeps, ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertDeployerMayRun } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
@@ -35,14 +35,8 @@ const QUORUM_TIMEOUT_MS = 15_000
 /** A watch fails after this long if it has no status at all to report. */
 const FIRST_STATUS_TIMEOUT_MS = 60_000
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
-  readonly images: Pick<ImageDeps, 'images' | 'store'>
-  readonly rollouts: Pick<RolloutDeps, 'appPeers' | 'groups' | 'rollouts'>
-}
-
 /** Routes that draft, start, control and watch rollouts. */
-export function rolloutHandlers(deps: Deps) {
+export function rolloutHandlers(deps: ServerDeps) {
   const { trust } = deps.cluster
   const { images, store } = deps.images
   const { rollouts } = deps.rollouts
@@ -142,7 +136,7 @@ export function rolloutHandlers(deps: Deps) {
  * newest rollout and follows it to the end, even if another app starts a rollout meanwhile.
  */
 async function* watchRollout(
-  { groups, rollouts }: Deps['rollouts'],
+  { groups, rollouts }: RolloutDeps,
   group: string,
   app: string | undefined,
   signal: AbortSignal,

@@ -11,17 +11,10 @@ import {
 import { type App, appsOf, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isByOperator, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
-import type { ClusterDeps, HostDeps, NodeDeps, RolloutDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 import { auditRefusal } from './refusals.ts'
-
-interface Deps {
-  readonly node: Pick<NodeDeps, 'now'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
-  readonly host: Pick<HostDeps, 'secrets'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
-}
 
 /** The time limit for finding which releases use a secret, which reads the ledger and the releases' manifests. */
 const USAGE_TIMEOUT_MS = 4_000
@@ -53,7 +46,7 @@ function usesOf({ layer, target, history, phase, stopped }: App): Use[] {
 
 /** Finds which releases in the group's ledger use a secret. */
 async function usageOf(
-  { rollouts: { groups, appPeers } }: Deps,
+  { rollouts: { groups, appPeers } }: ServerDeps,
   { group, name }: Pick<Secret, 'group' | 'name'>,
   outer: AbortSignal,
 ): Promise<Usage> {
@@ -78,7 +71,7 @@ async function usageOf(
   }
 }
 
-async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Promise<void> {
+async function assertUnused(deps: ServerDeps, secret: Secret, signal: AbortSignal): Promise<void> {
   const { apps, lookupError } = await usageOf(deps, secret, signal)
   if (apps.length > 0)
     throw new FleetError(
@@ -92,7 +85,7 @@ async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Pr
     )
 }
 
-export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES> {
+export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_ROUTES> {
   const { cluster, host } = deps
   const { trust, audit } = cluster
   const { members, nameOf } = memberFinder(cluster)

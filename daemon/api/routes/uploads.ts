@@ -11,17 +11,12 @@ import {
 import { ImageUploads, mib, parseIndexPart, type StoredImage } from '../../../rollout/index.ts'
 import { allowHeapGrowth } from '../../base/heap-headroom.ts'
 import type { Retention } from '../../images/index.ts'
-import type { ClusterDeps, ImageDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import { type Handlers, recycleBody } from '../http/index.ts'
 import { findInFleet } from './image-lookup.ts'
 
-interface Deps {
-  readonly cluster: Pick<ClusterDeps, 'trust'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention'>
-}
-
 /** Routes through which a client uploads an image that it has built from its own files. */
-export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES> {
+export function uploadHandlers(deps: ServerDeps): Handlers<keyof typeof UPLOAD_ROUTES> {
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
   const uploads = new ImageUploads(store)

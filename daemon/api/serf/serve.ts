@@ -13,10 +13,9 @@ import {
 import { readTokenFile } from '../../base/token-file.ts'
 import { createEventBus } from '../../cluster/event-bus.ts'
 import type { Events } from '../../cluster/events/index.ts'
-import type { EventHandlers } from '../../host/handlers/index.ts'
 import { endpointOf, parseAddress } from '../../network/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
-import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from '../routes/member-actions.ts'
+import type { ServerDeps } from '../deps.ts'
+import { changeTags, forceLeave, joinFleet } from '../routes/member-actions.ts'
 import { memberFinder } from '../routes/member-finder.ts'
 import type { SerfBackend } from './backend.ts'
 import type { SerfRpc } from './server.ts'
@@ -24,10 +23,7 @@ import { statsOf } from './stats.ts'
 
 const SERF = 'Serf clients'
 
-export interface SerfBackendInit {
-  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'prepareToLeave'>
-  readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'eventBus'>
-  readonly handlers: Pick<EventHandlers, 'replay'>
+export interface SerfBackendInit extends ServerDeps {
   /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
 }
@@ -77,7 +73,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       return reached
     },
     replay() {
-      init.handlers.replay()
+      init.host.handlers.replay()
       if (!hasReplayed) streamHistory().catch(onReplayError)
       hasReplayed = true
     },
@@ -125,7 +121,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       }
     },
     logs: (level, listener) => self.logTap.listen(level, listener),
-    stats: () => statsOf(init),
+    stats: () => statsOf(init, init.eventHandlers()),
   }
 }
 

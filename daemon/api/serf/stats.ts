@@ -1,20 +1,16 @@
 import { arch, availableParallelism, platform } from 'node:os'
 import type { Members } from '../../cluster/members/index.ts'
-import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ServerDeps } from '../deps.ts'
 import type { SerfBackend } from './backend.ts'
-
-export interface StatsSources {
-  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'labels'>
-  readonly cluster: Pick<ClusterDeps, 'members' | 'events' | 'queries'>
-  /** The current event handlers, each as `[type[,type][:name]=]script`. */
-  eventHandlers(): readonly string[]
-}
 
 /** Maps Node.js architecture names to Go's, where they differ. */
 const GO_ARCH: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', ppc64: 'ppc64le' }
 
 /** The output of `serf info`, with every key that a Serf agent has. */
-export function statsOf({ node, cluster, eventHandlers }: StatsSources): ReturnType<SerfBackend['stats']> {
+export function statsOf(
+  { node, cluster }: ServerDeps,
+  eventHandlers: readonly string[],
+): ReturnType<SerfBackend['stats']> {
   return {
     agent: { name: node.config.name },
     runtime: {
@@ -40,7 +36,7 @@ export function statsOf({ node, cluster, eventHandlers }: StatsSources): ReturnT
       encrypted: 'true',
     },
     tags: { ...(cluster.members()?.record().tags ?? node.labels().tags) },
-    event_handlers: Object.fromEntries(eventHandlers().flatMap(handlerEntries)),
+    event_handlers: Object.fromEntries(eventHandlers.flatMap(handlerEntries)),
   }
 }
 

@@ -46,7 +46,7 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
   })
   for (const address of apiAddresses(node)) await api.listen(address)
   const web = await serveWeb({ address: node.config.web, access: node.config.webAccess, api, log })
-  const serf = await serveSerf({ node, cluster: deps.cluster, handlers: deps.host.handlers, eventHandlers }, log)
+  const serf = await serveSerf({ ...deps, eventHandlers }, log)
   const dns = await serveDns(deps, random, log)
   const registry = await serveRegistry(deps, log)
   const fleetlock = await serveFleetLock(deps, log)
