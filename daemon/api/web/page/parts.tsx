@@ -172,6 +172,33 @@ export function Section({
   )
 }
 
+interface TableProps {
+  /** The heading of each column, with a CSS class where it needs one. */
+  readonly columns: readonly (string | { readonly name: string; readonly class: string })[]
+  /** Whether a row's cells are stacked on narrow screens. */
+  readonly stacked?: boolean
+  readonly children: ComponentChildren
+}
+
+/** A table with a row of headings. Its children are the other rows. */
+export function Table({ columns, stacked = false, children }: TableProps) {
+  const headings = columns.map(column => (typeof column === 'string' ? { name: column, class: undefined } : column))
+  return (
+    <table class={stacked ? 'plain stacked' : 'plain'}>
+      <thead>
+        <tr>
+          {headings.map(heading => (
+            <th key={heading.name} scope="col" class={heading.class}>
+              {heading.name}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>{children}</tbody>
+    </table>
+  )
+}
+
 /** Renders a response, or its loading or error state. */
 export function Answered<T>({
   answer,

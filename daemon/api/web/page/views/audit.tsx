@@ -3,7 +3,7 @@ import type { AuditList, AuditVerified } from '../../../../../protocol/index.ts'
 import type { Fleet } from '../fleet.ts'
 import { keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer } from '../live.ts'
-import { Answered } from '../parts.tsx'
+import { Answered, Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
 /** How many of the newest entries are requested. */
@@ -65,26 +65,16 @@ const matches = ({ kind, subject, by, text }: Entry, wanted: string): boolean =>
 function Entries({ entries }: { entries: readonly Entry[] }) {
   if (entries.length === 0) return <p class="quiet">No entry matches.</p>
   return (
-    <table class="plain stacked">
-      <thead>
-        <tr>
-          <th scope="col">Time</th>
-          <th scope="col">Kind</th>
-          <th scope="col">What</th>
-          <th scope="col">By</th>
+    <Table stacked columns={['Time', 'Kind', 'What', 'By']}>
+      {entries.toReversed().map(({ seq, at, kind, text, by }) => (
+        <tr key={seq}>
+          <td class="time">{stampOf(at)}</td>
+          <td class="kind">{kind}</td>
+          <td class="payload">{text}</td>
+          <td>{keysOf(by)}</td>
         </tr>
-      </thead>
-      <tbody>
-        {entries.toReversed().map(({ seq, at, kind, text, by }) => (
-          <tr key={seq}>
-            <td class="time">{stampOf(at)}</td>
-            <td class="kind">{kind}</td>
-            <td class="payload">{text}</td>
-            <td>{keysOf(by)}</td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
+      ))}
+    </Table>
   )
 }
 

@@ -4,7 +4,7 @@ import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
 import { healthParts, healthsOn, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, HealthBar, Section } from '../parts.tsx'
+import { Answered, HealthBar, Section, Table } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
 
 type Layer = Divergence['layers'][number]
@@ -76,38 +76,31 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers, who
           </>
         )}
       </p>
-      <table class="plain">
-        <thead>
-          <tr>
-            <th scope="col">Runs</th>
-            <th scope="col" class="grow">
-              Members
+      <Table
+        columns={[
+          'Runs',
+          { name: 'Members', class: 'grow' },
+          { name: '', class: 'number' },
+          { name: 'Rolled out', class: 'number' },
+        ]}
+      >
+        {running.map(({ digest, version, nodes: count, since }) => (
+          <tr key={digest}>
+            <th scope="row">
+              {digest === null ? (
+                nameOf({ digest, version })
+              ) : (
+                <a href={imageLink(digest)}>{version ?? short(digest)}</a>
+              )}
             </th>
-            <th scope="col" class="number" />
-            <th scope="col" class="number">
-              Rolled out
-            </th>
+            <td>
+              <HealthBar label={nameOf({ digest, version })} parts={partsOf(digest)} />
+            </td>
+            <td class="number">{numberOf(count)}</td>
+            <td class="number">{aged(since) && `${aged(since)} ago`}</td>
           </tr>
-        </thead>
-        <tbody>
-          {running.map(({ digest, version, nodes: count, since }) => (
-            <tr key={digest}>
-              <th scope="row">
-                {digest === null ? (
-                  nameOf({ digest, version })
-                ) : (
-                  <a href={imageLink(digest)}>{version ?? short(digest)}</a>
-                )}
-              </th>
-              <td>
-                <HealthBar label={nameOf({ digest, version })} parts={partsOf(digest)} />
-              </td>
-              <td class="number">{numberOf(count)}</td>
-              <td class="number">{aged(since) && `${aged(since)} ago`}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
       {stragglers.length > 0 && <Stragglers stragglers={stragglers} nameOf={nameOf} aged={aged} />}
     </Section>
   )
@@ -125,30 +118,20 @@ function Stragglers(props: {
   return (
     <>
       <h3>Diverged</h3>
-      <table class="plain">
-        <thead>
-          <tr>
-            <th scope="col">Member</th>
-            <th scope="col">Runs</th>
-            <th scope="col">For</th>
-            <th scope="col">Because</th>
+      <Table columns={['Member', 'Runs', 'For', 'Because']}>
+        {stragglers.slice(0, LISTED).map(({ node, name, digest, version, since, reason, remedy }) => (
+          <tr key={node}>
+            <th scope="row">
+              <a href={memberLink(node)}>{name}</a>
+            </th>
+            <td>{nameOf({ digest, version })}</td>
+            <td>{aged(since) || 'not known'}</td>
+            <td class="payload">
+              {reason} {remedy !== undefined && <code>{remedy}</code>}
+            </td>
           </tr>
-        </thead>
-        <tbody>
-          {stragglers.slice(0, LISTED).map(({ node, name, digest, version, since, reason, remedy }) => (
-            <tr key={node}>
-              <th scope="row">
-                <a href={memberLink(node)}>{name}</a>
-              </th>
-              <td>{nameOf({ digest, version })}</td>
-              <td>{aged(since) || 'not known'}</td>
-              <td class="payload">
-                {reason} {remedy !== undefined && <code>{remedy}</code>}
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
       {stragglers.length > LISTED && <p class="quiet">and {numberOf(stragglers.length - LISTED)} more</p>}
     </>
   )
@@ -161,28 +144,18 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
       {hotfixes.length === 0 ? (
         <p class="quiet">No member is open for a hotfix.</p>
       ) : (
-        <table class="plain">
-          <thead>
-            <tr>
-              <th scope="col">Member</th>
-              <th scope="col">Layer</th>
-              <th scope="col">Hotfix</th>
-              <th scope="col">Ends</th>
+        <Table columns={['Member', 'Layer', 'Hotfix', 'Ends']}>
+          {hotfixes.map(({ node, name, layer, mark }) => (
+            <tr key={`${node} ${layer}`}>
+              <th scope="row">
+                <a href={memberLink(node)}>{name}</a>
+              </th>
+              <td>{layer}</td>
+              <td>{mark.reason}</td>
+              <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'as soon as the disruption budget allows'}</td>
             </tr>
-          </thead>
-          <tbody>
-            {hotfixes.map(({ node, name, layer, mark }) => (
-              <tr key={`${node} ${layer}`}>
-                <th scope="row">
-                  <a href={memberLink(node)}>{name}</a>
-                </th>
-                <td>{layer}</td>
-                <td>{mark.reason}</td>
-                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'as soon as the disruption budget allows'}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
+          ))}
+        </Table>
       )}
       {silent.map(({ node, name }) => (
         <p key={node}>

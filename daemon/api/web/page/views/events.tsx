@@ -2,6 +2,7 @@ import { useEffect, useState } from 'preact/hooks'
 import type { EventView } from '../../../../../protocol/index.ts'
 import { ageOf, payloadOf } from '../format.ts'
 import { follow, useNow } from '../live.ts'
+import { Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
 /** How many of the newest events are kept. */
@@ -41,30 +42,18 @@ export function Events() {
           None yet. <code>fleetctl event NAME</code> fires one.
         </p>
       ) : (
-        <table class="plain">
-          <thead>
-            <tr>
-              <th scope="col">Event</th>
-              <th scope="col">Payload</th>
-              <th scope="col">From</th>
-              <th scope="col" class="number">
-                Ago
-              </th>
+        <Table columns={['Event', 'Payload', 'From', { name: 'Ago', class: 'number' }]}>
+          {events.map(({ cursor, name, payload, author, authorName, at }) => (
+            <tr key={cursor}>
+              <th scope="row">{name}</th>
+              <td class="payload">{payloadOf(payload)}</td>
+              <td>
+                <a href={memberLink(author)}>{authorName}</a>
+              </td>
+              <td class="number">{ageOf(now - at)}</td>
             </tr>
-          </thead>
-          <tbody>
-            {events.map(({ cursor, name, payload, author, authorName, at }) => (
-              <tr key={cursor}>
-                <th scope="row">{name}</th>
-                <td class="payload">{payloadOf(payload)}</td>
-                <td>
-                  <a href={memberLink(author)}>{authorName}</a>
-                </td>
-                <td class="number">{ageOf(now - at)}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
+          ))}
+        </Table>
       )}
     </>
   )

@@ -2,7 +2,7 @@ import type { ImageList, ImagePeers, ImageView } from '../../../../../protocol/i
 import type { Fleet } from '../fleet.ts'
 import { bytesOf, plural, short } from '../format.ts'
 import { useAnswer } from '../live.ts'
-import { Answered, Progress, Section } from '../parts.tsx'
+import { Answered, Progress, Section, Table } from '../parts.tsx'
 import { imageLink, memberLink } from '../route.ts'
 
 /** Lists the images that this daemon has stored or is fetching, and how many members run each image. */
@@ -103,40 +103,26 @@ export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
             peers.length === 0 ? (
               <p class="quiet">No peer offers this image, and this daemon has not transferred it since it started.</p>
             ) : (
-              <table class="plain">
-                <thead>
-                  <tr>
-                    <th scope="col">Peer</th>
-                    <th scope="col" class="number">
-                      Received
+              <Table columns={['Peer', { name: 'Received', class: 'number' }, { name: 'Sent', class: 'number' }, '']}>
+                {peers.map(({ node, name, bytes, sent, offers, banned }) => (
+                  <tr key={node}>
+                    <th scope="row">
+                      <a href={memberLink(node)}>{name}</a>
                     </th>
-                    <th scope="col" class="number">
-                      Sent
-                    </th>
-                    <th scope="col" />
+                    <td class="number">{bytesOf(bytes)}</td>
+                    <td class="number">{bytesOf(sent)}</td>
+                    <td>
+                      {banned ? (
+                        <span class="problem">banned for sending corrupt data</span>
+                      ) : offers ? (
+                        'offers it'
+                      ) : (
+                        ''
+                      )}
+                    </td>
                   </tr>
-                </thead>
-                <tbody>
-                  {peers.map(({ node, name, bytes, sent, offers, banned }) => (
-                    <tr key={node}>
-                      <th scope="row">
-                        <a href={memberLink(node)}>{name}</a>
-                      </th>
-                      <td class="number">{bytesOf(bytes)}</td>
-                      <td class="number">{bytesOf(sent)}</td>
-                      <td>
-                        {banned ? (
-                          <span class="problem">banned for sending corrupt data</span>
-                        ) : offers ? (
-                          'offers it'
-                        ) : (
-                          ''
-                        )}
-                      </td>
-                    </tr>
-                  ))}
-                </tbody>
-              </table>
+                ))}
+              </Table>
             )
           }
         </Answered>

@@ -2,7 +2,7 @@ import type { DriftReportView, EvidenceList, LayerDrift, Why } from '../../../..
 import { Private } from '../access.tsx'
 import { ageOf, bytesOf, keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, Section } from '../parts.tsx'
+import { Answered, Section, Table } from '../parts.tsx'
 import { auditLink } from '../route.ts'
 
 /**
@@ -119,28 +119,18 @@ function Evidence({ evidence }: EvidenceList) {
   const now = useNow()
   return (
     <Section title="Evidence">
-      <table class="plain">
-        <thead>
-          <tr>
-            <th scope="col">Ran</th>
-            <th scope="col">Replaced</th>
-            <th scope="col">Because</th>
-            <th scope="col">To read it</th>
+      <Table columns={['Ran', 'Replaced', 'Because', 'To read it']}>
+        {evidence.map(({ digest, layer, version, at, reason }) => (
+          <tr key={digest}>
+            <th scope="row">{version ?? layer}</th>
+            <td>{ageOf(now - at)} ago</td>
+            <td>{reason}</td>
+            <td>
+              <code>fleetctl evidence get {digest.slice(0, 8)}</code>
+            </td>
           </tr>
-        </thead>
-        <tbody>
-          {evidence.map(({ digest, layer, version, at, reason }) => (
-            <tr key={digest}>
-              <th scope="row">{version ?? layer}</th>
-              <td>{ageOf(now - at)} ago</td>
-              <td>{reason}</td>
-              <td>
-                <code>fleetctl evidence get {digest.slice(0, 8)}</code>
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
     </Section>
   )
 }

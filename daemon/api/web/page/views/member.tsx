@@ -5,7 +5,7 @@ import { CONDITION_WORDS, conditionOf, type Fleet } from '../fleet.ts'
 import { addressOf, ageOf, short } from '../format.ts'
 import { layerHealthOf } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, HealthWord, Mark, Progress, Section } from '../parts.tsx'
+import { Answered, HealthWord, Mark, Progress, Section, Table } from '../parts.tsx'
 import { appLink, imageLink, membersLink, rolloutLink } from '../route.ts'
 import { Kept } from './kept.tsx'
 import { Promises } from './promises.tsx'
@@ -42,43 +42,33 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
         {member.layers.length === 0 ? (
           <p class="quiet">It has no apps or layers to update.</p>
         ) : (
-          <table class="plain">
-            <thead>
-              <tr>
-                <th scope="col">Layer</th>
-                <th scope="col">Runs</th>
-                <th scope="col">State</th>
-                <th scope="col">Health</th>
+          <Table columns={['Layer', 'Runs', 'State', 'Health']}>
+            {member.layers.map(({ layer, digest, version, state, progress, settingsChanged, wholeHost }, at) => (
+              <tr key={layer}>
+                <th scope="row">
+                  <a href={appLink(member.group, layer)}>{layer}</a>
+                </th>
+                <td>
+                  {digest === null ? (
+                    runningName({ digest, version, wholeHost })
+                  ) : (
+                    <a href={imageLink(digest)}>{version ?? short(digest)}</a>
+                  )}{' '}
+                  <code class="wide">{digest === null ? '' : short(digest)}</code>
+                </td>
+                <td>
+                  {state === 'empty' && wholeHost === true ? 'running' : state}
+                  {settingsChanged === true && ', run settings changed'}
+                  {state === 'fetching' && (
+                    <Progress part={progress} label={`Image download progress for layer ${layer}`} />
+                  )}
+                </td>
+                <td>
+                  <HealthWord health={layerHealthOf(member, member.layers[at])} />
+                </td>
               </tr>
-            </thead>
-            <tbody>
-              {member.layers.map(({ layer, digest, version, state, progress, settingsChanged, wholeHost }, at) => (
-                <tr key={layer}>
-                  <th scope="row">
-                    <a href={appLink(member.group, layer)}>{layer}</a>
-                  </th>
-                  <td>
-                    {digest === null ? (
-                      runningName({ digest, version, wholeHost })
-                    ) : (
-                      <a href={imageLink(digest)}>{version ?? short(digest)}</a>
-                    )}{' '}
-                    <code class="wide">{digest === null ? '' : short(digest)}</code>
-                  </td>
-                  <td>
-                    {state === 'empty' && wholeHost === true ? 'running' : state}
-                    {settingsChanged === true && ', run settings changed'}
-                    {state === 'fetching' && (
-                      <Progress part={progress} label={`Image download progress for layer ${layer}`} />
-                    )}
-                  </td>
-                  <td>
-                    <HealthWord health={layerHealthOf(member, member.layers[at])} />
-                  </td>
-                </tr>
-              ))}
-            </tbody>
-          </table>
+            ))}
+          </Table>
         )}
         <Why group={member.group} node={member.id} name={member.name} />
       </Section>

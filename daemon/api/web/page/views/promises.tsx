@@ -1,7 +1,7 @@
 import type { PromisesView } from '../../../../../protocol/index.ts'
 import { percent } from '../format.ts'
 import { useAnswer } from '../live.ts'
-import { Section } from '../parts.tsx'
+import { Section, Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
 /**
@@ -16,30 +16,19 @@ export function Promises({ node }: { node?: string }) {
   if (shown.length === 0) return null
   return (
     <Section title={node === undefined ? 'Broken promises' : 'Promises'}>
-      <table class="plain">
-        <thead>
-          <tr>
-            <th scope="col">Promise</th>
-            <th scope="col">Member</th>
-            <th scope="col">State</th>
-            <th scope="col">Kept</th>
-            <th scope="col">Why</th>
+      <Table columns={['Promise', 'Member', 'State', 'Kept', 'Why']}>
+        {shown.map(each => (
+          <tr key={`${each.node} ${each.promise}`}>
+            <th scope="row">{each.promise}</th>
+            <td>
+              <a href={memberLink(each.node)}>{each.nodeName}</a>
+            </td>
+            <td class={each.state === 'broken' ? 'problem' : ''}>{each.state}</td>
+            <td>{each.kept !== null && percent(each.kept, 1)}</td>
+            <td>{each.reason}</td>
           </tr>
-        </thead>
-        <tbody>
-          {shown.map(each => (
-            <tr key={`${each.node} ${each.promise}`}>
-              <th scope="row">{each.promise}</th>
-              <td>
-                <a href={memberLink(each.node)}>{each.nodeName}</a>
-              </td>
-              <td class={each.state === 'broken' ? 'problem' : ''}>{each.state}</td>
-              <td>{each.kept !== null && percent(each.kept, 1)}</td>
-              <td>{each.reason}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
     </Section>
   )
 }

@@ -11,7 +11,7 @@ import { type Fleet, NO_FILTER, select } from '../fleet.ts'
 import { ageOf, numberOf, percent, plural, short, shortId } from '../format.ts'
 import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, Bar, isUnderWay, Legend, Phase, Progress, Section } from '../parts.tsx'
+import { Answered, Bar, isUnderWay, Legend, Phase, Progress, Section, Table } from '../parts.tsx'
 import { imageLink, memberLink, rolloutLink } from '../route.ts'
 import { allRollouts, fetchingOf } from '../summary.ts'
 import { HandIn } from './hand-in.tsx'
@@ -182,30 +182,18 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
         {permits.length === 0 ? (
           <p class="quiet">No host holds a permit, so none is down for this rollout.</p>
         ) : (
-          <table class="plain">
-            <thead>
-              <tr>
-                <th scope="col">Member</th>
-                <th scope="col">For</th>
-                <th scope="col">Held for</th>
-                <th scope="col" class="number">
-                  Token
+          <Table columns={['Member', 'For', 'Held for', { name: 'Token', class: 'number' }]}>
+            {permits.map(({ token, node, name, kind, since }) => (
+              <tr key={token}>
+                <th scope="row">
+                  <a href={memberLink(node)}>{name}</a>
                 </th>
+                <td>{kind}</td>
+                <td>{ageOf(now - since)}</td>
+                <td class="number">{token}</td>
               </tr>
-            </thead>
-            <tbody>
-              {permits.map(({ token, node, name, kind, since }) => (
-                <tr key={token}>
-                  <th scope="row">
-                    <a href={memberLink(node)}>{name}</a>
-                  </th>
-                  <td>{kind}</td>
-                  <td>{ageOf(now - since)}</td>
-                  <td class="number">{token}</td>
-                </tr>
-              ))}
-            </tbody>
-          </table>
+            ))}
+          </Table>
         )}
       </Section>
     </>
@@ -280,36 +268,29 @@ function History({ group, app }: { group: string; app: string | undefined }) {
   if (earlier.length === 0) return null
   return (
     <Section title="Earlier rollouts">
-      <table class="plain">
-        <thead>
-          <tr>
-            <th scope="col" class="number wide">
-              Generation
+      <Table
+        columns={[
+          { name: 'Generation', class: 'number wide' },
+          'Image',
+          'Ended',
+          { name: 'Ago', class: 'wide' },
+          'Because',
+        ]}
+      >
+        {earlier.map(({ generation, layer, image, phase, reason, at }) => (
+          <tr key={generation}>
+            <td class="number wide">{generation}</td>
+            <th scope="row">
+              <a href={imageLink(image.digest)}>{image.version}</a> <span class="quiet">{layer}</span>
             </th>
-            <th scope="col">Image</th>
-            <th scope="col">Ended</th>
-            <th scope="col" class="wide">
-              Ago
-            </th>
-            <th scope="col">Because</th>
+            <td>
+              <Phase phase={phase} />
+            </td>
+            <td class="wide">{ageOf(now - at)}</td>
+            <td class="payload">{reason}</td>
           </tr>
-        </thead>
-        <tbody>
-          {earlier.map(({ generation, layer, image, phase, reason, at }) => (
-            <tr key={generation}>
-              <td class="number wide">{generation}</td>
-              <th scope="row">
-                <a href={imageLink(image.digest)}>{image.version}</a> <span class="quiet">{layer}</span>
-              </th>
-              <td>
-                <Phase phase={phase} />
-              </td>
-              <td class="wide">{ageOf(now - at)}</td>
-              <td class="payload">{reason}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </Table>
     </Section>
   )
 }
