@@ -6,7 +6,7 @@ const shellQuoted = (text: string): string => (/^[\w/.-]+$/.test(text) ? text : 
 /** Reports damaged or missing files in the data directory, grouped into one finding per consequence. */
 export const DAMAGE: Check = {
   name: 'damage',
-  inspect({ info, checkup: { damagedFiles = [], disk } }) {
+  inspect({ checkup: { damagedFiles = [], disk } }) {
     const byConsequence = new Map<string, DamagedFile[]>()
     for (const found of damagedFiles)
       byConsequence.set(found.consequence, [...(byConsequence.get(found.consequence) ?? []), found])
@@ -17,7 +17,6 @@ export const DAMAGE: Check = {
         severity: 'warning',
         what: `fleetd found ${listed} at ${last}${files.length > 1 ? '; for each,' : ':'} ${consequence}`,
         mend: 'Check the disk (dmesg, smartctl). To clear this warning, delete the damaged files that fleetd set aside.',
-        on: info.name,
         run: `rm -r ${shellQuoted(`${disk.path}/damaged`)}`,
       }
     })

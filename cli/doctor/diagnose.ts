@@ -23,10 +23,12 @@ const CHECKS: readonly Check[] = [
   INVITES,
 ]
 
+export type HostFinding = Required<Finding>
+
 /** The result of one check. */
 export interface CheckResult {
   readonly check: string
-  readonly findings: readonly Finding[]
+  readonly findings: readonly HostFinding[]
   readonly pending?: readonly string[]
   /** The summary of a check that passed. Empty if it was skipped, or has findings or pending conditions. */
   readonly good: string
@@ -40,7 +42,7 @@ export function diagnose(facts: Facts): CheckResult[] {
     facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk'), DAMAGE] : CHECKS
   return checks.map(({ name, inspect, pending: pendingOf, good, needsNetwork }) => {
     if (needsNetwork && offlineReport(facts)) return { check: name, findings: [], good: '', ...OFFLINE }
-    const findings = inspect(facts)
+    const findings = inspect(facts).map(finding => withHost(finding, facts.info.name))
     const pending = pendingOf?.(facts) ?? []
     const summary = findings.length + pending.length === 0 ? good(facts) : ''
     return {
@@ -52,12 +54,17 @@ export function diagnose(facts: Facts): CheckResult[] {
   })
 }
 
+function withHost(finding: Finding, self: string): HostFinding {
+  const { on, run, ...text } = finding
+  return on === undefined ? { ...text, on: self, run } : { ...finding, on }
+}
+
 /** Returns a finding's sort rank. A lost quorum comes first, because it blocks the fixes for other problems. */
 const rankOf = ({ severity, check }: Finding & { readonly check: string }): number =>
   severity === 'warning' ? 2 : check === 'quorum' ? 0 : 1
 
 /** Lists the findings of all checks, with problems before warnings. */
-export const bySeverity = (all: readonly CheckResult[]): (Finding & { readonly check: string })[] =>
+export const bySeverity = (all: readonly CheckResult[]): (HostFinding & { readonly check: string })[] =>
   all
     .flatMap(({ check, findings }) => findings.map(finding => ({ check, ...finding })))
     .sort((a, b) => rankOf(a) - rankOf(b))

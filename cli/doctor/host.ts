@@ -44,7 +44,6 @@ const CLOCKS: Check = {
         severity: severity(middle),
         what: `the clock of this host is ${aheadOrBehind(-middle)}, according to ${off.length} of ${plural(all.length, 'member')}`,
         mend: 'Enable NTP on this host.',
-        on: info.name,
         run: NTP,
       })
     } else if (all.length === 1 && off.length === 1) {
@@ -71,7 +70,6 @@ const CLOCKS: Check = {
         severity: severity(drift),
         what: `plans expire ${span(drift)} early on this host: either its clock was set back, or a plan or policy was signed on a machine whose clock was ahead`,
         mend: "Check that this host's clock is right. If it is, the problem clears when other members confirm the time, or when the clock catches up with the latest timestamp that fleetd has seen.",
-        on: info.name,
         run: 'timedatectl status',
       })
     // `trusted` is missing, so the daemon runs fleetd 0.1. In that version, the clock used for signing never moves
@@ -81,7 +79,6 @@ const CLOCKS: Check = {
         severity: severity(drift),
         what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and fleetd 0.1 ignores that change until it restarts`,
         mend: 'Restart fleetd.',
-        on: info.name,
         run: 'systemctl restart fleetd',
       })
     return found
@@ -96,7 +93,7 @@ const CLOCKS: Check = {
 
 const DISK: Check = {
   name: 'disk',
-  inspect({ info, checkup: { disk } }) {
+  inspect({ checkup: { disk } }) {
     const { free, minFree, used, quota, path } = disk
     const run = 'fleetctl image gc --all'
     if (free < minFree)
@@ -105,7 +102,6 @@ const DISK: Check = {
           severity: 'problem',
           what: `the disk of ${path} has ${size(free)} left, below the minimum of ${size(minFree)} (--min-free): images can no longer be fetched`,
           mend: 'Free space on that disk, or remove unused images.',
-          on: info.name,
           run,
         },
       ]
@@ -115,7 +111,6 @@ const DISK: Check = {
           severity: 'problem',
           what: `images use ${size(used)}, which fills the quota (--quota): images can no longer be fetched`,
           mend: 'Remove unused images, unpin some, or raise --quota.',
-          on: info.name,
           run,
         },
       ]
@@ -125,7 +120,6 @@ const DISK: Check = {
           severity: 'warning',
           what: `the disk of ${path} has ${size(free)} left; fleetd stops fetching images when less than ${size(minFree)} is free`,
           mend: 'Free space on that disk, or remove unused images.',
-          on: info.name,
           run,
         },
       ]
@@ -137,7 +131,7 @@ const DISK: Check = {
 
 const IMAGES: Check = {
   name: 'images',
-  inspect: ({ info, checkup: { damagedChunks } }) =>
+  inspect: ({ checkup: { damagedChunks } }) =>
     damagedChunks === 0
       ? []
       : [
@@ -145,7 +139,6 @@ const IMAGES: Check = {
             severity: 'problem',
             what: `${plural(damagedChunks, 'stored chunk')} no longer ${damagedChunks === 1 ? 'matches its digest' : 'match their digests'}, and no member has supplied a good copy`,
             mend: 'Check the disk for faults, and find the images that need to be rebuilt.',
-            on: info.name,
             run: 'fleetctl image list',
           },
         ],
@@ -154,7 +147,7 @@ const IMAGES: Check = {
 
 const LOAD: Check = {
   name: 'load',
-  inspect: ({ info, checkup: { healthScore } }) =>
+  inspect: ({ checkup: { healthScore } }) =>
     healthScore < DEGRADED_SCORE
       ? []
       : [
@@ -162,7 +155,6 @@ const LOAD: Check = {
             severity: 'warning',
             what: `this daemon is slow, or its probes are being lost (health score ${healthScore} of 8; 0 is best)`,
             mend: "Check this host's load and network; fleetd answers probes late when it has to wait for the CPU.",
-            on: info.name,
             run: 'top -o %CPU',
           },
         ],
@@ -183,7 +175,6 @@ const HEALTH: Check = {
               severity: 'problem' as const,
               what: `a health check is failing on this host: ${here.reason}`,
               mend: 'Find out what changed, then roll it back or fix it.',
-              on: info.name,
               run: `fleetctl why ${info.name}`,
             },
           ]),
@@ -194,7 +185,6 @@ const HEALTH: Check = {
               severity: 'problem' as const,
               what: `health checks are failing on ${names(others.map(({ name }) => name))}${others.length === 1 ? `: ${others[0]!.reason}` : ''}`,
               mend: 'Find out what changed, then roll it back or fix it.',
-              on: info.name,
               run: `fleetctl why ${others[0]!.name}`,
             },
           ]),

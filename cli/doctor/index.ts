@@ -5,9 +5,8 @@ import type { Context } from '../context.ts'
 import { block, unbroken } from '../output/fit.ts'
 import type { Tint } from '../output/paint.ts'
 import { plain, plural } from '../output/text.ts'
-import { bySeverity, type CheckResult, diagnose } from './diagnose.ts'
+import { bySeverity, type CheckResult, diagnose, type HostFinding } from './diagnose.ts'
 import { gather } from './facts.ts'
-import type { Finding } from './types.ts'
 
 /** Aligns continuation lines with the text after the severity label ("problem" plus two spaces). */
 const INDENT = ' '.repeat(9)
@@ -31,7 +30,7 @@ export async function run(context: Context): Promise<number> {
 }
 
 /** Builds the sole finding for the case in which no daemon listens on the local socket. */
-const absent = ({ message }: FleetError): Finding => ({
+const absent = ({ message }: FleetError): HostFinding => ({
   severity: 'problem',
   what: message,
   mend: 'Start the daemon. If it stops again, check its log (journalctl -u fleetd).',

@@ -16,7 +16,7 @@ export const gatherInvites = (client: Context['client']): Promise<Pick<Facts, 'i
     return code === 'not-found' ? {} : { invitesError: message }
   })
 
-function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
+function overused({ id, once, hosts }: InviteView): Finding[] {
   const admitted = hosts.filter(({ revoked }) => !revoked)
   if (!once || admitted.length < 2) return []
   return [
@@ -24,13 +24,12 @@ function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
       severity: 'problem',
       what: `invite ${short(id)} is single-use, but ${hosts.length} hosts used it: ${names(hosts.map(hostLabel))}`,
       mend: 'The extra hosts joined through members that did not know the invite was used, for example during a partition. Find out which host is yours, which need not be the first that joined. Revoke the others with "fleetctl revoke NODE --reason ...", which is permanent. To see their addresses:',
-      on: info.name,
       run: LIST_HOSTS,
     },
   ]
 }
 
-function usedAfterRevocation({ id, revocation, hosts }: InviteView, { info }: Facts): Finding[] {
+function usedAfterRevocation({ id, revocation, hosts }: InviteView): Finding[] {
   const late = hosts.filter(({ revoked, joinedAt }) => !revoked && revocation !== null && joinedAt > revocation.at)
   if (late.length === 0) return []
   return [
@@ -38,13 +37,12 @@ function usedAfterRevocation({ id, revocation, hosts }: InviteView, { info }: Fa
       severity: 'warning',
       what: `${names(late.map(hostLabel))} joined with invite ${short(id)} after it was revoked`,
       mend: 'The member that accepted the invite had not received the revocation yet, or runs fleetd 0.1. Revoke each host that is not yours with "fleetctl revoke NODE --reason ...", which is permanent. To see their addresses:',
-      on: info.name,
       run: LIST_HOSTS,
     },
   ]
 }
 
-function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] {
+function unenforced({ invites = [], members, checkup }: Facts): Finding[] {
   const old = ignoringInviteLimits(members)
   const limited = invites.filter(
     ({ once, revocation, expires }) => (once || revocation !== null) && expires > checkup.at,
@@ -55,7 +53,6 @@ function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] 
       severity: 'warning',
       what: `fleetd 0.1 on ${old} does not enforce invite revocation or one-use limits, so any number of hosts can still join with these invites: ${names(limited.map(({ id }) => short(id)))}`,
       mend: 'Upgrade fleetd on those hosts. Until then, or until the invite expires, watch which hosts join.',
-      on: info.name,
       run: 'fleetctl invites list',
     },
   ]
@@ -64,19 +61,14 @@ function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] 
 export const INVITES: Check = {
   name: 'invites',
   inspect(facts) {
-    const { invites = [], invitesError, info, checkup } = facts
+    const { invites = [], invitesError, checkup } = facts
     if (invitesError !== undefined) {
       const what = `failed to list the invites: ${invitesError}`
-      return [
-        { severity: 'warning', what, mend: "Check the daemon's log.", on: info.name, run: 'fleetctl invites list' },
-      ]
+      return [{ severity: 'warning', what, mend: "Check the daemon's log.", run: 'fleetctl invites list' }]
     }
     // Skip long-expired invites. Otherwise an operator who keeps a misused invite's hosts would be warned forever.
     const recent = invites.filter(({ expires }) => checkup.at - expires <= LIMITS.inviteHistory)
-    return [
-      ...recent.flatMap(invite => [...overused(invite, facts), ...usedAfterRevocation(invite, facts)]),
-      ...unenforced(facts),
-    ]
+    return [...recent.flatMap(invite => [...overused(invite), ...usedAfterRevocation(invite)]), ...unenforced(facts)]
   },
   good: ({ invites }) =>
     invites === undefined

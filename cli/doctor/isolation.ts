@@ -31,7 +31,6 @@ function unprivilegedDaemon(facts: Facts): Finding[] {
       mend:
         'Anyone who may deploy to this host can impersonate it in the fleet. To isolate apps from the daemon, ' +
         'run fleetd as root (User=root in its unit) with a data directory that root owns.',
-      on: info.name,
       run: 'systemctl edit fleetd',
     },
   ]
@@ -55,7 +54,7 @@ function missingProtections({ info, checkup: { protections } }: Facts): Finding[
 }
 
 /** Returns one finding for each set of apps that share an OS user, listing all affected hosts. */
-function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }: Facts): Finding[] {
+function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>): Finding[] {
   const keyOf = ({ group, message }: (typeof shared)[number]): string => `${group} ${message}`
   return [...new Set(shared.map(keyOf))].map(key => {
     const alike = shared.filter(each => keyOf(each) === key)
@@ -64,9 +63,7 @@ function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }:
       severity: 'warning',
       what: `on ${names(alike.map(host => host.name))}, ${message}`,
       mend: `To isolate the apps from each other, ${remedy}.`,
-      ...(unprivileged
-        ? { on: name, run: 'systemctl edit fleetd' }
-        : { on: info.name, run: `fleetctl deploy --group ${group}` }),
+      ...(unprivileged ? { on: name, run: 'systemctl edit fleetd' } : { run: `fleetctl deploy --group ${group}` }),
     }
   })
 }
@@ -84,13 +81,12 @@ export const ISOLATION: Check = {
     const { info, sharedUsers = [], sharedUsersError } = facts
     const own = unprivilegedDaemon(facts)
     const others = sharedUsers.filter(({ node }) => node !== info.id || own.length === 0)
-    const findings = [...own, ...missingProtections(facts), ...sharedUserFindings(others, facts)]
+    const findings = [...own, ...missingProtections(facts), ...sharedUserFindings(others)]
     if (sharedUsersError !== undefined)
       findings.push({
         severity: 'warning',
         what: `failed to check whether apps share an OS user: ${sharedUsersError}`,
         mend: 'Fix the other reported problems, then try again with a longer timeout.',
-        on: info.name,
         run: 'fleetctl doctor --timeout 1m',
       })
     return findings

@@ -24,7 +24,6 @@ function ownKeyShared({ info, checkup: { at, twin } }: Facts): Finding[] {
       severity: 'problem',
       what: `another daemon${other} uses this node's key: the data directory (${info.dataDir}) was copied, and the fleet treats both as one node`,
       mend: SEPARATE_COPIES,
-      on: info.name,
       run: 'fleetctl invite',
     },
   ]
@@ -97,7 +96,7 @@ export function diagnoseMember(
   return diagnoseHost(host, members)
 }
 
-function oldIdentities({ info, members }: Facts): Finding[] {
+function oldIdentities({ members }: Facts): Finding[] {
   const current = new Set(withoutSuperseded(members))
   // A failed member does not count against max-unavailable limits while a reachable member of its group has the same
   // name.
@@ -109,7 +108,6 @@ function oldIdentities({ info, members }: Facts): Finding[] {
       severity: 'problem',
       what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' && !isReplaced(name, group) ? ' and counts against the max-unavailable limits of its apps' : ''}`,
       mend: 'If the host was rebuilt, mark the old identity as left. The running host is not affected.',
-      on: info.name,
       run: `fleetctl force-leave ${id}`,
     }))
 }
@@ -124,9 +122,9 @@ export function lockedOut({ info, members, checkup: { at, links, refusal } }: Fa
     what: `${refusal.by === info.id ? 'this host could not join' : `member ${member} refused to admit this node`}: ${cause}`,
     mend: `${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`,
     ...(refusal.reason === 'invalid'
-      ? { on: info.name, run: 'fleetctl policy show' }
+      ? { run: 'fleetctl policy show' }
       : refusal.aheadMs !== undefined || refusal.reason === 'token-expired'
-        ? { on: info.name, run: 'timedatectl' }
+        ? { run: 'timedatectl' }
         : { on: 'a member', run: 'fleetctl invite' }),
   }
 }

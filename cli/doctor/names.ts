@@ -31,7 +31,6 @@ export const NAMES: Check = {
         severity: 'problem',
         what: `names under .fleet do not resolve on ${info.name} (${error}), so its programs cannot find services`,
         mend: 'Restart fleetd-resolver. If that does not help, its log says why: journalctl -u fleetd-resolver.',
-        on: info.name,
         run: 'systemctl restart fleetd-resolver',
       },
     ]

@@ -45,21 +45,20 @@ const FLEET: Check = {
           severity: 'problem',
           what: 'this daemon belongs to no fleet',
           mend: 'Join a fleet with a token from "fleetctl invite" on a member (fleetctl join TOKEN), or create a new one.',
-          on: info.name,
           run: 'fleetctl init',
         },
       ]
     const offline = offlineReport(facts)
     if (offline !== undefined) {
       const { advice, command } = quorumRemedy(offline)
-      return [{ severity: 'warning', what: quorumLoss(offline), mend: advice, on: info.name, run: command }]
+      return [{ severity: 'warning', what: quorumLoss(offline), mend: advice, run: command }]
     }
     // Intermittent members are expected to be out of reach.
     const others = members.filter(
       each => each.id !== info.id && each.status !== 'left' && each.class !== 'intermittent',
     )
     if (others.length > 0 && checkup.links === 0 && others.every(({ id }) => isRebootingVoter(facts, id)))
-      return [waitForReboot(facts, 'this daemon has no connections, because every other member is rebooting')]
+      return [waitForReboot('this daemon has no connections, because every other member is rebooting')]
     if (others.length > 0 && checkup.links === 0)
       return [
         {
@@ -68,7 +67,6 @@ const FLEET: Check = {
           mend: others.some(({ id }) => isLostVoter(facts, id))
             ? `If the other members are down, ${SEE_QUORUM} Otherwise check this host's network, then rejoin the fleet through one of them.`
             : "Check this host's network, then rejoin the fleet through a reachable member.",
-          on: info.name,
           run: `fleetctl join ${hostPort(others.find(({ addrs }) => addrs[0] !== undefined)?.addrs[0] ?? '192.0.2.10:7946')}`,
         },
       ]
@@ -121,7 +119,6 @@ const INBOUND: Check = {
         severity: closed.length < tested.length ? 'warning' : 'problem',
         what: `${closed.length === tested.length ? 'no tested member' : `${names(closed.map(nameOf))} (${closed.length} of ${tested.length})`} can${closed.length === tested.length ? '' : 'not'} connect to this node at ${where}`,
         mend: "Open that TCP port for incoming connections in this host's and the network's firewalls, or set --advertise to a reachable address.",
-        on: info.name,
         run: LISTENING,
       },
     ]
@@ -168,7 +165,7 @@ const MEMBERS: Check = {
     const failed = down.filter(({ id }) => !isRestarting(facts, id))
     const found = down
       .filter(({ id }) => isRestarting(facts, id))
-      .map(({ name }) => waitForReboot(facts, `${name} is listed as failed while it restarts for a rollout`))
+      .map(({ name }) => waitForReboot(`${name} is listed as failed while it restarts for a rollout`))
     const report = (some: Facts['members'], how: string): void => {
       if (some.length === 0) return
       const [first] = some
@@ -197,7 +194,6 @@ const MEMBERS: Check = {
         severity: 'problem',
         what: `${names(displaced.map(nameOf))} ${displaced.length === 1 ? 'has' : 'have'} failed, and this daemon now uses the same address`,
         mend: 'If this host replaced the failed member, mark that member as left. Otherwise start that member at another address.',
-        on: info.name,
         run: `fleetctl force-leave ${displaced[0]!.name}`,
       })
     report(of('refused'), ': the host is up, but fleetd is not running')
@@ -211,7 +207,6 @@ const MEMBERS: Check = {
         severity: 'problem',
         what: `${names(overdue.map(nameOf))} ${isAre(overdue.length)} overdue: offline for longer than allowed`,
         mend: 'Check that the device is on and connected. If it will not come back, mark it as left.',
-        on: info.name,
         run: `fleetctl force-leave ${overdue[0]!.name}`,
       })
     const suspects = members.filter(({ status }) => status === 'suspect')
@@ -220,7 +215,6 @@ const MEMBERS: Check = {
         severity: 'warning',
         what: `${names(suspects.map(nameOf))} ${isAre(suspects.length)} suspected to have failed`,
         mend: 'Wait a few seconds for the status to change to alive or failed.',
-        on: info.name,
         run: 'fleetctl members --watch',
       })
     return found

@@ -2,28 +2,31 @@ import type { MemberView } from '../../protocol/api/index.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
 import { USE_PLACEMENT } from '../apps/status/misplaced.ts'
 import { plural } from '../output/text.ts'
-import { type Check, type Facts, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
+import { type Check, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
 
 /** Returns one finding for each distinct reason why hosts refuse a release. */
-function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {
+function refusalsOf({ app, group, refusals }: ReleaseFact): Finding[] {
   return [...new Set(refusals.map(({ reason }) => reason))].map(reason => {
     const hosts = refusals.filter(each => each.reason === reason).map(({ name }) => name)
     return {
       severity: 'problem',
       what: `${names(hosts)} ${hosts.length === 1 ? 'does' : 'do'} not run app ${app} of group ${group}: ${reason}`,
       mend: 'Fix the cause. Each host then starts the app automatically.',
-      on: info.name,
       run: `fleetctl status ${app} --group ${group}`,
     }
   })
 }
 
-function placementFindings(
-  { app, group, leftRunning, missingReplicas, dataProblem, overcommitted }: ReleaseFact,
-  { info }: Facts,
-): Finding[] {
+function placementFindings({
+  app,
+  group,
+  leftRunning,
+  missingReplicas,
+  dataProblem,
+  overcommitted,
+}: ReleaseFact): Finding[] {
   const finding = (severity: Finding['severity'], what: string | undefined, mend: string): Finding[] =>
-    what === undefined ? [] : [{ severity, what, mend, on: info.name, run: `fleetctl ps ${app} --group ${group}` }]
+    what === undefined ? [] : [{ severity, what, mend, run: `fleetctl ps ${app} --group ${group}` }]
   return [
     ...finding(
       'problem',
@@ -48,13 +51,12 @@ const RELEASES: Check = {
   name: 'releases',
   inspect(facts) {
     if (facts.releasesError === undefined)
-      return facts.releases.flatMap(release => [...refusalsOf(release, facts), ...placementFindings(release, facts)])
+      return facts.releases.flatMap(release => [...refusalsOf(release), ...placementFindings(release)])
     return [
       {
         severity: 'warning',
         what: `the apps of the fleet could not be checked: ${facts.releasesError}`,
         mend: 'Fix the other reported problems, then try again with a longer timeout.',
-        on: facts.info.name,
         run: 'fleetctl doctor --timeout 1m',
       },
     ]
@@ -74,7 +76,7 @@ const changedLayers = ({ layers }: MemberView): string[] =>
 
 const SETTINGS: Check = {
   name: 'settings',
-  inspect({ members, info }) {
+  inspect({ members }) {
     const changed = new Map<string, { layer: string; group: string; hosts: string[] }>()
     for (const member of members.filter(isReachable))
       for (const layer of changedLayers(member)) {
@@ -88,7 +90,6 @@ const SETTINGS: Check = {
         `the run settings of layer ${layer} have changed in the configuration of ${names(hosts)}, ` +
         "but the layer's program still runs with the old settings",
       mend: 'The next rollout applies the new settings. To apply them now, do a rolling restart.',
-      on: info.name,
       run: `fleetctl restart ${layer} --group ${group}`,
     }))
   },

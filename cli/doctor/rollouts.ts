@@ -18,14 +18,14 @@ const appAmong = (all: readonly RolloutStatusView[], { group, app }: RolloutStat
  * would not unblock it.
  */
 function stopped(status: RolloutStatusView, facts: Facts): Finding[] {
-  const { rollouts, info } = facts
+  const { rollouts } = facts
   const { group, generation, phase, blocked, remedy } = status
   if (phase !== 'paused' && blocked === undefined) return []
   const app = appAmong(rollouts, status)
   const title = `generation ${generation}${app === undefined ? '' : ` (${app})`} of group ${group}`
   const blockers = blocked?.hosts ?? []
   if (phase !== 'paused' && blockers.length > 0 && blockers.every(({ node }) => isRebootingVoter(facts, node)))
-    return [waitForReboot(facts, `${title} is waiting for ${names(blockers.map(({ name }) => name))} to reboot`)]
+    return [waitForReboot(`${title} is waiting for ${names(blockers.map(({ name }) => name))} to reboot`)]
   const orders = phase === 'paused' ? alternativesOf({ ...status, app }) : []
   const why = reasonsOf(status)
   const lead = blocked
@@ -37,7 +37,6 @@ function stopped(status: RolloutStatusView, facts: Facts): Finding[] {
       severity: 'problem',
       what: `${title} ${phase === 'paused' ? 'is paused' : 'is blocked'}${why && `: ${why}`}`,
       mend: `${lead} ${orders.map(sentenceOf).join('; ')}`.trim(),
-      on: info.name,
       run: next?.command ?? `fleetctl rollout status ${flagsFor({ group, app })} --watch`,
     },
   ]
@@ -45,20 +44,18 @@ function stopped(status: RolloutStatusView, facts: Facts): Finding[] {
 
 /** Reports failed hosts that still hold a permit, unless they are already reported as blocking a rollout. */
 function deadPermits(facts: Facts): Finding[] {
-  const { rollouts, members, info } = facts
+  const { rollouts, members } = facts
   const live = new Set(members.filter(({ status }) => status !== 'failed').map(({ id }) => id))
   const blockers = new Set(rollouts.flatMap(({ blocked }) => blocked?.hosts.map(({ node }) => node) ?? []))
   return permitsOf(facts)
     .filter(({ node }) => !live.has(node) && !blockers.has(node))
     .map(({ node, name, group }): Finding => {
-      if (isRestarting(facts, node))
-        return waitForReboot(facts, `in group ${group}, ${name} holds a permit while it restarts`)
+      if (isRestarting(facts, node)) return waitForReboot(`in group ${group}, ${name} holds a permit while it restarts`)
       const diagnosis = diagnoseMember(facts, { id: node, name, group })
       return {
         severity: 'problem',
         what: `in group ${group}, ${hostText(diagnosis)}`,
         mend: 'The host counts against the max-unavailable budget until its permit (its turn to restart) is released.',
-        on: info.name,
         run: diagnosis.command ?? `fleetctl ledger show ${group}`,
       }
     })
@@ -100,7 +97,7 @@ const VERSIONS: Check = {
 
 const TAINTS: Check = {
   name: 'taints',
-  inspect({ members, info }) {
+  inspect({ members }) {
     const tainted = members.filter(({ taint }) => taint.length > 0)
     const [first] = tainted
     if (first === undefined) return []
@@ -109,7 +106,6 @@ const TAINTS: Check = {
         severity: 'warning',
         what: `${names(tainted.map(({ name, taint }) => `${name} (${taint.join(', ')})`))} ${isAre(tainted.length)} tainted`,
         mend: 'Tainted hosts are reinstalled automatically as the disruption budget allows. Check how they differ from their image.',
-        on: info.name,
         run: `fleetctl drift ${first.name}`,
       },
     ]
@@ -119,7 +115,7 @@ const TAINTS: Check = {
 
 const PROMISES: Check = {
   name: 'promises',
-  inspect: ({ promises, info }) =>
+  inspect: ({ promises }) =>
     promises
       .filter(({ state }) => state === 'broken')
       .map(
@@ -127,7 +123,6 @@ const PROMISES: Check = {
           severity: 'problem',
           what: `promise (host check) ${promise} is failing on ${nodeName}: ${reason}`,
           mend: 'Check which automatic repairs fleetd tried, and fix the cause.',
-          on: info.name,
           run: `fleetctl why ${nodeName}`,
         }),
       ),

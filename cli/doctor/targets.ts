@@ -28,7 +28,7 @@ const returnedAfterWriteOff = (facts: Facts): Finding[] =>
   writtenOff(facts).map(member => {
     const { name, problem, remedy, command } = diagnoseMember(facts, member)
     const mend = `The host was declared lost, but is running: ${remedy}`
-    return { severity: 'problem', what: `${name} ${problem}`, mend, on: facts.info.name, run: command! }
+    return { severity: 'problem', what: `${name} ${problem}`, mend, run: command! }
   })
 
 function offTarget(facts: Facts): OffTarget[] {
@@ -77,7 +77,7 @@ const describe = ({ hosts, target, reason }: OffTarget): string =>
 
 const needsOperator = ({ state }: OffTarget): boolean => state !== 'rollout' && state !== 'converging'
 
-function findingOf(off: OffTarget, { info }: Facts): Finding {
+function findingOf(off: OffTarget): Finding {
   const isStuck = off.state === 'stuck'
   return {
     severity: isStuck ? 'problem' : 'warning',
@@ -85,19 +85,17 @@ function findingOf(off: OffTarget, { info }: Facts): Finding {
     mend: isStuck
       ? 'Fix the cause. The host then updates to its target image automatically.'
       : 'The host will not update until an operator acts, for example by starting a new rollout that includes it.',
-    on: info.name,
     run: off.remedy ?? `fleetctl rollout explain ${off.hosts[0]}`,
   }
 }
 
-function unchecked({ targets, info }: Facts): Finding[] {
+function unchecked({ targets }: Facts): Finding[] {
   if (targets === undefined || !('error' in targets)) return []
   return [
     {
       severity: 'warning',
       what: `failed to check whether the members run their target images: ${targets.error}`,
       mend: 'Fix the other reported problems, then try again with a longer timeout.',
-      on: info.name,
       run: 'fleetctl doctor --timeout 1m',
     },
   ]
@@ -110,7 +108,7 @@ export const TARGETS: Check = {
     ...returnedAfterWriteOff(facts),
     ...offTarget(facts)
       .filter(needsOperator)
-      .map(off => findingOf(off, facts)),
+      .map(off => findingOf(off)),
   ],
   pending: facts => [...ahead(facts), ...offTarget(facts).filter(off => !needsOperator(off))].map(describe),
   good({ targets }) {

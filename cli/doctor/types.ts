@@ -91,8 +91,8 @@ export interface Finding {
   readonly what: string
   /** How to fix the problem. */
   readonly mend: string
-  /** The name of the host on which to execute `run`. */
-  readonly on: string
+  /** The name of the host on which to execute `run`. If unset, `diagnose` fills in the daemon's host. */
+  readonly on?: string
   /** The suggested command. */
   readonly run: string
 }

@@ -35,18 +35,17 @@ export const isRebootingVoter = ({ rebooting = [] }: Facts, id: string): boolean
   rebooting.flatMap(missingVoters).some(({ node }) => node === id)
 
 /** Builds the finding for a symptom of a voter's planned reboot, which needs no repair. */
-export const waitForReboot = ({ info }: Facts, what: string): Finding => ({
+export const waitForReboot = (what: string): Finding => ({
   severity: 'problem',
   what,
   mend: 'Wait for the reboot to finish.',
-  on: info.name,
   run: 'fleetctl members --watch',
 })
 
 function inspectGroup(facts: Facts, fact: LedgerFact): Finding[] {
   const asked = facts.voters?.find(({ group }) => group === fact.group)
   if (asked?.offline === true) return []
-  if (asked !== undefined && facts.rebooting?.includes(asked)) return [waitForReboot(facts, rebootText(asked))]
+  if (asked !== undefined && facts.rebooting?.includes(asked)) return [waitForReboot(rebootText(asked))]
   if (asked !== undefined && (asked.recover !== null || asked.cutOff === true)) {
     const { advice, command } = quorumRemedy(asked)
     const on = asked.cutOff === true ? 'another member' : facts.info.name
@@ -100,18 +99,17 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
   }
 }
 
-const orphaned = ({ voters = [], info }: Facts): Finding[] =>
+const orphaned = ({ voters = [] }: Facts): Finding[] =>
   voters
     .filter(({ orphanedRecovery }) => orphanedRecovery === true)
     .map(({ group }) => ({
       severity: 'problem',
       what: `the ledger of group ${group} was recovered by an operator who has been removed, so new hosts cannot verify the recovery or use the ledger`,
       mend: "To re-sign the ledger recovery, apply the unchanged policy again with a current operator's key.",
-      on: info.name,
       run: RENEW_RECOVERIES,
     }))
 
-const queryFailure = ({ votersError, info }: Facts): Finding[] =>
+const queryFailure = ({ votersError }: Facts): Finding[] =>
   votersError === undefined
     ? []
     : [
@@ -119,7 +117,6 @@ const queryFailure = ({ votersError, info }: Facts): Finding[] =>
           severity: 'warning',
           what: `failed to query the status of the ledger voters: ${votersError}`,
           mend: 'Run the check again on a host whose daemon is at least as new as this fleetctl.',
-          on: info.name,
           run: 'fleetctl doctor',
         },
       ]
