@@ -22,6 +22,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { mapInTurns, nextTurn } from '../../base/turns.ts'
 import { readBinaryBody } from './binary-body.ts'
 import type { Deployers } from './deployer.ts'
+import type { Delegation } from './deployer-guards.ts'
 import { DEPLOYER_ROUTES } from './deployer-routes.ts'
 import { scopeOf } from './deployer-scope.ts'
 import { sendDownload } from './download.ts'
@@ -99,7 +100,8 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
       const { deployer: key, filter } = callers.get(raw)!
       if (filter !== undefined) return filtered(route, all[name as RouteName], filter(name as RouteName))
       if (key === undefined) return all[name as RouteName]
-      return DEPLOYER_ROUTES[name as RouteName]!({ all, deployers: deployers!, scope: scopeOf(key, deployers!) })
+      const restricted = DEPLOYER_ROUTES[name as RouteName] as (delegation: Delegation) => unknown
+      return restricted.bind(undefined, { all, deployers: deployers!, scope: scopeOf(key, deployers!) })
     }
     if (route.download === true) serveDownload(app, name, route, handler as HandlerFor<DownloadName>, log)
     else if (route.events !== undefined) serveStreamAt(app, name, route, handler as HandlerFor<StreamName>)

@@ -21,11 +21,18 @@ export interface Delegation {
   readonly deployers: Deployers
 }
 
-export type DeployerRoutes = { readonly [N in RouteName]?: (delegation: Delegation) => Handler<N> }
+export type DeployerRoutes = {
+  readonly [N in RouteName]?: (delegation: Delegation, ...args: Parameters<Handler<N>>) => ReturnType<Handler<N>>
+}
+
+const forward = ({ all }: Delegation, name: RouteName, args: readonly unknown[]): unknown =>
+  (all[name] as (...args: unknown[]) => unknown)(...args)
 
 /** Opens routes to every deployer key without a check. Use it for routes that involve no app or group. */
 export const unscoped = (...names: readonly RouteName[]): DeployerRoutes =>
-  Object.fromEntries(names.map(name => [name, ({ all }: Delegation) => all[name]]))
+  Object.fromEntries(
+    names.map(name => [name, (delegation: Delegation, ...args: unknown[]) => forward(delegation, name, args)]),
+  )
 
 /**
  * Wraps a route's handler so that `check` runs first and can refuse the request by throwing. `check` receives the
@@ -35,13 +42,11 @@ export function guarded<N extends RouteName>(
   name: N,
   check: (delegation: Delegation, received: Received<N>, signal: AbortSignal) => void | Promise<void>,
 ): DeployerRoutes {
-  const handlerOf =
-    (delegation: Delegation) =>
-    async (received: Received<N>, ...rest: unknown[]) => {
-      await check(delegation, received, rest.at(-1) as AbortSignal)
-      return (delegation.all[name] as (...args: unknown[]) => unknown)(received, ...rest)
-    }
-  return { [name]: handlerOf }
+  const handler = async (delegation: Delegation, received: Received<N>, ...rest: unknown[]) => {
+    await check(delegation, received, rest.at(-1) as AbortSignal)
+    return forward(delegation, name, [received, ...rest])
+  }
+  return { [name]: handler }
 }
 
 /**

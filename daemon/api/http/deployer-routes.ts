@@ -12,68 +12,50 @@ import {
 
 const FLEET: DeployerRoutes = {
   ...unscoped('GET /v1/info', 'GET /v1/version', 'GET /v1/policy'),
-  'GET /v1/members':
-    ({ all, scope }) =>
-    async (received, signal) => ({
-      members: (await all['GET /v1/members'](received, signal)).members.map(scope.member),
-    }),
+  'GET /v1/members': async ({ all, scope }, received, signal) => ({
+    members: (await all['GET /v1/members'](received, signal)).members.map(scope.member),
+  }),
 }
 
 const IMAGES: DeployerRoutes = {
-  'GET /v1/images':
-    ({ all, scope }) =>
-    async (received, signal) => ({
-      images: (await all['GET /v1/images'](received, signal)).images.filter(({ name }) => scope.allows({ app: name })),
-    }),
-  'GET /v1/images/:ref':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      const image = await all['GET /v1/images/:ref'](received, signal)
-      scope.demandImage(image.manifest)
-      return image
-    },
-  'GET /v1/manifests/:digest':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      const manifest = await all['GET /v1/manifests/:digest'](received, signal)
-      scope.demandImage(manifest)
-      return manifest
-    },
-  'POST /v1/images/:ref/endorsement':
-    delegation =>
-    async ({ params, body }, signal) => {
-      const ref = await ownImage(delegation, params.ref, signal)
-      return delegation.all['POST /v1/images/:ref/endorsement']({ params: { ref }, body }, signal)
-    },
-  'POST /v1/images/:ref/fetch':
-    delegation =>
-    async ({ params }, update, signal) => {
-      const ref = await ownImage(delegation, params.ref, signal)
-      return delegation.all['POST /v1/images/:ref/fetch']({ params: { ref } }, update, signal)
-    },
-  'POST /v1/images/:ref/spare':
-    delegation =>
-    async ({ params, body }, update, signal) => {
-      const ref = await ownImage(delegation, params.ref, signal)
-      return delegation.all['POST /v1/images/:ref/spare']({ params: { ref }, body }, update, signal)
-    },
+  'GET /v1/images': async ({ all, scope }, received, signal) => ({
+    images: (await all['GET /v1/images'](received, signal)).images.filter(({ name }) => scope.allows({ app: name })),
+  }),
+  async 'GET /v1/images/:ref'({ all, scope }, received, signal) {
+    const image = await all['GET /v1/images/:ref'](received, signal)
+    scope.demandImage(image.manifest)
+    return image
+  },
+  async 'GET /v1/manifests/:digest'({ all, scope }, received, signal) {
+    const manifest = await all['GET /v1/manifests/:digest'](received, signal)
+    scope.demandImage(manifest)
+    return manifest
+  },
+  async 'POST /v1/images/:ref/endorsement'(delegation, { params, body }, signal) {
+    const ref = await ownImage(delegation, params.ref, signal)
+    return delegation.all['POST /v1/images/:ref/endorsement']({ params: { ref }, body }, signal)
+  },
+  async 'POST /v1/images/:ref/fetch'(delegation, { params }, update, signal) {
+    const ref = await ownImage(delegation, params.ref, signal)
+    return delegation.all['POST /v1/images/:ref/fetch']({ params: { ref } }, update, signal)
+  },
+  async 'POST /v1/images/:ref/spare'(delegation, { params, body }, update, signal) {
+    const ref = await ownImage(delegation, params.ref, signal)
+    return delegation.all['POST /v1/images/:ref/spare']({ params: { ref }, body }, update, signal)
+  },
 }
 
 const DEPLOYING: DeployerRoutes = {
-  'GET /v1/rollouts/:group/draft':
-    delegation =>
-    async ({ params, query }, signal) => {
-      delegation.scope.demand({ group: params.group, layer: query.layer })
-      const image = await ownImage(delegation, query.image, signal)
-      return delegation.all['GET /v1/rollouts/:group/draft']({ params, query: { ...query, image } }, signal)
-    },
-  'POST /v1/rollouts/:group/preflight':
-    ({ all, scope }) =>
-    async ({ params, query, body }, update, signal) => {
-      scope.demand({ group: params.group, layer: body.layer })
-      const received = { params, query: { ...query, deployer: scope.key }, body }
-      return all['POST /v1/rollouts/:group/preflight'](received, update, signal)
-    },
+  async 'GET /v1/rollouts/:group/draft'(delegation, { params, query }, signal) {
+    delegation.scope.demand({ group: params.group, layer: query.layer })
+    const image = await ownImage(delegation, query.image, signal)
+    return delegation.all['GET /v1/rollouts/:group/draft']({ params, query: { ...query, image } }, signal)
+  },
+  async 'POST /v1/rollouts/:group/preflight'({ all, scope }, { params, query, body }, update, signal) {
+    scope.demand({ group: params.group, layer: body.layer })
+    const received = { params, query: { ...query, deployer: scope.key }, body }
+    return all['POST /v1/rollouts/:group/preflight'](received, update, signal)
+  },
   ...guarded('POST /v1/rollouts', async (delegation, { body }, signal) => {
     await assertSigner(delegation, PLAN, body.statement, signal)
     if (body.abort !== undefined) await assertSigner(delegation, ORDER, body.abort, signal)
@@ -89,13 +71,11 @@ const UPLOADS: DeployerRoutes = {
   ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
   ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
   ...guarded('POST /v1/uploads/:id/commit', ({ scope }, { body }) => assertOwnRelease(scope, body.manifest)),
-  'GET /v1/uploads/source':
-    ({ all, scope }) =>
-    async (received, update, signal) => {
-      const source = await all['GET /v1/uploads/source'](received, update, signal)
-      assertOwnSource(scope, source.manifest)
-      return source
-    },
+  async 'GET /v1/uploads/source'({ all, scope }, received, update, signal) {
+    const source = await all['GET /v1/uploads/source'](received, update, signal)
+    assertOwnSource(scope, source.manifest)
+    return source
+  },
   ...guarded('POST /v1/uploads/reuse', async ({ all, scope }, { body }, signal) => {
     assertOwnRelease(scope, body.manifest)
     const source = await all['GET /v1/uploads/source']({ query: { image: body.source } }, async () => undefined, signal)
@@ -104,97 +84,77 @@ const UPLOADS: DeployerRoutes = {
 }
 
 const ROLLOUTS: DeployerRoutes = {
-  'GET /v1/rollouts':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      const { rollouts, concurrent } = await all['GET /v1/rollouts'](received, signal)
-      const visible = (list: typeof rollouts): typeof rollouts =>
-        list.filter(({ group }) => scope.allows({ group })).map(scope.status)
-      return { rollouts: visible(rollouts), ...(concurrent === undefined ? {} : { concurrent: visible(concurrent) }) }
-    },
-  'GET /v1/rollouts/:group':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      scope.demand(received.params)
-      return scope.status(await all['GET /v1/rollouts/:group'](received, signal))
-    },
-  'GET /v1/rollouts/:group/watch':
-    ({ all, scope }) =>
-    (received, update, signal) =>
-      whileAllowed(
-        () => scope.demand(received.params),
-        signal,
-        (guard, until) =>
-          all['GET /v1/rollouts/:group/watch'](
-            received,
-            guard(status => update(scope.status(status))),
-            until,
-          ),
-      ),
-  'GET /v1/rollouts/:group/history':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      scope.demand(received.params)
-      const { group, generations } = await all['GET /v1/rollouts/:group/history'](received, signal)
-      const visible = generations.map(past => ({
-        ...past,
-        reason: scope.reason(past.reason, scope.allows({ group, layer: past.layer })),
-      }))
-      return { group, generations: visible }
-    },
-  'GET /v1/rollouts/:group/hosts':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      scope.demand(received.params)
-      const { generation, hosts } = await all['GET /v1/rollouts/:group/hosts'](received, signal)
-      return { generation, hosts: scope.ownsGeneration(received.params.group, generation) ? hosts : [] }
-    },
-  'GET /v1/rollouts/:group/explain/:node':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      scope.demand({ group: received.params.group })
-      const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
-      // The node is looked up across the whole fleet, so it may not be in the URL's group. Check access to its own
-      // group too.
-      const { group } = explanation
-      scope.demand({ group })
-      const parts = (explanation.parts ?? []).filter(
-        ({ layer }) => layer === undefined || scope.allows({ group, layer }),
-      )
-      return {
-        ...explanation,
-        parts,
-        reason: explanationText(parts) || 'the host runs no app that this deployer key may access',
-      }
-    },
+  async 'GET /v1/rollouts'({ all, scope }, received, signal) {
+    const { rollouts, concurrent } = await all['GET /v1/rollouts'](received, signal)
+    const visible = (list: typeof rollouts): typeof rollouts =>
+      list.filter(({ group }) => scope.allows({ group })).map(scope.status)
+    return { rollouts: visible(rollouts), ...(concurrent === undefined ? {} : { concurrent: visible(concurrent) }) }
+  },
+  async 'GET /v1/rollouts/:group'({ all, scope }, received, signal) {
+    scope.demand(received.params)
+    return scope.status(await all['GET /v1/rollouts/:group'](received, signal))
+  },
+  'GET /v1/rollouts/:group/watch': ({ all, scope }, received, update, signal) =>
+    whileAllowed(
+      () => scope.demand(received.params),
+      signal,
+      (guard, until) =>
+        all['GET /v1/rollouts/:group/watch'](
+          received,
+          guard(status => update(scope.status(status))),
+          until,
+        ),
+    ),
+  async 'GET /v1/rollouts/:group/history'({ all, scope }, received, signal) {
+    scope.demand(received.params)
+    const { group, generations } = await all['GET /v1/rollouts/:group/history'](received, signal)
+    const visible = generations.map(past => ({
+      ...past,
+      reason: scope.reason(past.reason, scope.allows({ group, layer: past.layer })),
+    }))
+    return { group, generations: visible }
+  },
+  async 'GET /v1/rollouts/:group/hosts'({ all, scope }, received, signal) {
+    scope.demand(received.params)
+    const { generation, hosts } = await all['GET /v1/rollouts/:group/hosts'](received, signal)
+    return { generation, hosts: scope.ownsGeneration(received.params.group, generation) ? hosts : [] }
+  },
+  async 'GET /v1/rollouts/:group/explain/:node'({ all, scope }, received, signal) {
+    scope.demand({ group: received.params.group })
+    const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
+    // The node is looked up across the whole fleet, so it may not be in the URL's group. Check access to its own
+    // group too.
+    const { group } = explanation
+    scope.demand({ group })
+    const parts = (explanation.parts ?? []).filter(({ layer }) => layer === undefined || scope.allows({ group, layer }))
+    return {
+      ...explanation,
+      parts,
+      reason: explanationText(parts) || 'the host runs no app that this deployer key may access',
+    }
+  },
 }
 
 const APPS: DeployerRoutes = {
-  'GET /v1/apps':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      const { app, group } = received.query
-      scope.demand({ ...(app === undefined ? {} : { app }), ...(group === undefined ? {} : { group }) })
-      const { apps, unknown } = await all['GET /v1/apps'](received, signal)
-      return { apps: apps.filter(scope.allows), unknown: unknown.filter(group => scope.allows({ group })) }
-    },
-  'GET /v1/secrets/:group':
-    ({ all, scope }) =>
-    async (received, signal) => {
-      const { group } = received.params
-      scope.demand({ group })
-      const answer = await all['GET /v1/secrets/:group'](received, signal)
-      return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
-    },
+  async 'GET /v1/apps'({ all, scope }, received, signal) {
+    const { app, group } = received.query
+    scope.demand({ ...(app === undefined ? {} : { app }), ...(group === undefined ? {} : { group }) })
+    const { apps, unknown } = await all['GET /v1/apps'](received, signal)
+    return { apps: apps.filter(scope.allows), unknown: unknown.filter(group => scope.allows({ group })) }
+  },
+  async 'GET /v1/secrets/:group'({ all, scope }, received, signal) {
+    const { group } = received.params
+    scope.demand({ group })
+    const answer = await all['GET /v1/secrets/:group'](received, signal)
+    return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
+  },
   ...guarded('GET /v1/jobs/:group/:app', ({ scope }, { params }) => scope.demand(params)),
-  'GET /v1/logs/:group/:app':
-    ({ all, scope }) =>
-    (received, update, signal) =>
-      whileAllowed(
-        () => scope.demand(received.params),
-        signal,
-        (guard, until) => all['GET /v1/logs/:group/:app'](received, guard(update), until),
-      ),
+  'GET /v1/logs/:group/:app': ({ all, scope }, received, update, signal) =>
+    whileAllowed(
+      () => scope.demand(received.params),
+      signal,
+      (guard, until) => all['GET /v1/logs/:group/:app'](received, guard(update), until),
+    ),
 }
 
 /** The routes that a deployer key may call, within the limits of the key's grants. Any other route is refused. */
