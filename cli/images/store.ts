@@ -49,25 +49,21 @@ export async function imageInspect(context: Context, ref: string): Promise<void>
   const image = await context.client.call('GET /v1/images/:ref', { params: { ref } })
   const { manifest } = image
   context.show(image, () =>
-    fields(
-      [
-        ['image', `${image.name}:${image.version}`],
-        ['digest', image.digest],
-        ['kind', image.kind],
-        ['size', `${size(image.size)} in ${plural(image.chunks, 'chunk')}, ${image.held} of them here`],
-        ['signed by', image.endorsers.join(' ') || 'none'],
-        ['trusted', image.endorsed ? 'yes' : 'no: not signed by a publisher in the policy'],
-        ['labels', pairs(manifest.labels)],
-        ...Object.entries(manifest.provenance).map(
-          ([name, value]) => [name, typeof value === 'string' ? value : pairs(value ?? {})] as const,
-        ),
-        ['requires', pairs(manifest.requires)],
-        ['barrier', manifest.barrier ? 'yes: hosts may not skip this image when upgrading' : 'no'],
-        ['reversible', manifest.reversible ? 'yes' : 'no'],
-      ],
-      context.paint,
-      context.width,
-    ),
+    fields(context, [
+      ['image', `${image.name}:${image.version}`],
+      ['digest', image.digest],
+      ['kind', image.kind],
+      ['size', `${size(image.size)} in ${plural(image.chunks, 'chunk')}, ${image.held} of them here`],
+      ['signed by', image.endorsers.join(' ') || 'none'],
+      ['trusted', image.endorsed ? 'yes' : 'no: not signed by a publisher in the policy'],
+      ['labels', pairs(manifest.labels)],
+      ...Object.entries(manifest.provenance).map(
+        ([name, value]) => [name, typeof value === 'string' ? value : pairs(value ?? {})] as const,
+      ),
+      ['requires', pairs(manifest.requires)],
+      ['barrier', manifest.barrier ? 'yes: hosts may not skip this image when upgrading' : 'no'],
+      ['reversible', manifest.reversible ? 'yes' : 'no'],
+    ]),
   )
 }
 

@@ -87,33 +87,29 @@ export async function rtt(context: Context, from: string, to: string | undefined
 export async function info(context: Context): Promise<void> {
   const info = await context.client.call('GET /v1/info')
   context.show(info, () =>
-    fields(
+    fields(context, [
+      ['id', info.id],
+      ['name', info.name],
+      ['fleet', info.fleet ?? 'none yet; make one with "fleetctl init" or join one with "fleetctl join TOKEN"'],
+      ['class', info.class],
+      ['zone', info.zone],
+      ['group', info.group],
       [
-        ['id', info.id],
-        ['name', info.name],
-        ['fleet', info.fleet ?? 'none yet; make one with "fleetctl init" or join one with "fleetctl join TOKEN"'],
-        ['class', info.class],
-        ['zone', info.zone],
-        ['group', info.group],
-        [
-          'tags',
-          Object.entries(info.tags)
-            .map(([key, value]) => `${key}=${value}`)
-            .join(' '),
-        ],
-        ['taint', info.taint.join(' ') || 'none'],
-        ['services', info.services.map(({ name, port, health }) => `${name}:${port} (${health})`).join(' ')],
-        ['addresses', info.addresses.join(' ')],
-        ['api', info.api.join(' ')],
-        ...(info.apiFingerprint === undefined ? [] : [['fingerprint', info.apiFingerprint] as const]),
-        ['data', info.dataDir],
-        ['version', info.version],
-        ['pid', String(info.pid)],
-        ['started', `${stamp(info.startedAt)}, epoch ${info.epoch}`],
+        'tags',
+        Object.entries(info.tags)
+          .map(([key, value]) => `${key}=${value}`)
+          .join(' '),
       ],
-      context.paint,
-      context.width,
-    ),
+      ['taint', info.taint.join(' ') || 'none'],
+      ['services', info.services.map(({ name, port, health }) => `${name}:${port} (${health})`).join(' ')],
+      ['addresses', info.addresses.join(' ')],
+      ['api', info.api.join(' ')],
+      ...(info.apiFingerprint === undefined ? [] : [['fingerprint', info.apiFingerprint] as const]),
+      ['data', info.dataDir],
+      ['version', info.version],
+      ['pid', String(info.pid)],
+      ['started', `${stamp(info.startedAt)}, epoch ${info.epoch}`],
+    ]),
   )
 }
 

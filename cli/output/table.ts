@@ -122,7 +122,7 @@ const byPriority = <T>(columns: readonly TableColumn<T>[], some: readonly number
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0)
 
 /** Formats `label value` lines. A value that is wider than the terminal wraps with a hanging indent. */
-export function fields(rows: readonly (readonly [string, string])[], paint: Paint, width?: number): string {
+export function fields({ paint, width }: Context, rows: readonly (readonly [string, string])[]): string {
   const label = Math.max(...rows.map(([name]) => name.length))
   return rows
     .map(([name, value]) => block(`${paint('bold', name.padEnd(label))}  `, plain(value) || EMPTY_CELL, width))

@@ -102,29 +102,25 @@ export async function ledgerShow(context: Context, group: string | undefined): P
   const lastWrite = ledger.progressAt === 0 ? '' : `, the last at ${stamp(ledger.progressAt)}`
   if (ledger.version === 0) await hintAtGroups(context, ledger.group)
   context.show(ledger, () =>
-    fields(
-      [
-        ['group', ledger.group],
-        ['voters', `${voters.map(voter => voter.name).join(', ')} (epoch ${ledger.epoch})`],
-        ['phase', `${ledger.phase}${ledger.reason === '' ? '' : `: ${ledger.reason}`}`],
-        ['generation', `${ledger.generation}${ledger.plan === null ? '' : `, plan ${short(ledger.plan)}`}`],
-        ['permits', permits.length === 0 ? 'none' : `${permits.length} held`],
-        ...permits.map(
-          permit =>
-            [
-              `  ${permit.token}`,
-              `${permit.name}, ${permit.kind}${permit.app === undefined ? '' : ` of ${permit.app}`}, since ${stamp(permit.since)}`,
-            ] as const,
-        ),
-        ['next token', String(ledger.nextToken)],
-        ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
-        ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
-        ['written off', listed(writtenOff, ledger.unlisted?.fenced)],
-        ['writes', `${ledger.version || 'none yet'}${lastWrite}`],
-      ],
-      context.paint,
-      context.width,
-    ),
+    fields(context, [
+      ['group', ledger.group],
+      ['voters', `${voters.map(voter => voter.name).join(', ')} (epoch ${ledger.epoch})`],
+      ['phase', `${ledger.phase}${ledger.reason === '' ? '' : `: ${ledger.reason}`}`],
+      ['generation', `${ledger.generation}${ledger.plan === null ? '' : `, plan ${short(ledger.plan)}`}`],
+      ['permits', permits.length === 0 ? 'none' : `${permits.length} held`],
+      ...permits.map(
+        permit =>
+          [
+            `  ${permit.token}`,
+            `${permit.name}, ${permit.kind}${permit.app === undefined ? '' : ` of ${permit.app}`}, since ${stamp(permit.since)}`,
+          ] as const,
+      ),
+      ['next token', String(ledger.nextToken)],
+      ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
+      ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
+      ['written off', listed(writtenOff, ledger.unlisted?.fenced)],
+      ['writes', `${ledger.version || 'none yet'}${lastWrite}`],
+    ]),
   )
 }
 

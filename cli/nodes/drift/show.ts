@@ -122,21 +122,17 @@ export async function evidenceGet(context: Context, digest: string): Promise<voi
   const { evidence } = found
   context.show(found, () =>
     [
-      fields(
-        [
-          ['evidence', found.digest],
-          ['node', `${evidence.name} (${evidence.node})`],
-          ['layer', `${evidence.layer}, slot ${evidence.slot}`],
-          ['image', `${evidence.version ?? ''} ${evidence.image.slice(0, 12)}`],
-          ['time', stamp(evidence.at)],
-          ['cause', `${evidence.cause}: ${evidence.reason}`],
-          ['program', `${evidence.program.state}: ${evidence.program.reason}`],
-          ['health', `${evidence.health.health}: ${evidence.health.reason}`],
-          ['differs in', evidence.drift === null ? 'not compared' : String(evidence.drift.total)],
-        ],
-        context.paint,
-        context.width,
-      ),
+      fields(context, [
+        ['evidence', found.digest],
+        ['node', `${evidence.name} (${evidence.node})`],
+        ['layer', `${evidence.layer}, slot ${evidence.slot}`],
+        ['image', `${evidence.version ?? ''} ${evidence.image.slice(0, 12)}`],
+        ['time', stamp(evidence.at)],
+        ['cause', `${evidence.cause}: ${evidence.reason}`],
+        ['program', `${evidence.program.state}: ${evidence.program.reason}`],
+        ['health', `${evidence.health.health}: ${evidence.health.reason}`],
+        ['differs in', evidence.drift === null ? 'not compared' : String(evidence.drift.total)],
+      ]),
       ...(evidence.drift?.differences ?? []).map(({ path, what, content }) =>
         plain(`  ${what.padEnd(10)} ${path}${content === undefined ? '' : ' (content: --format json)'}`),
       ),

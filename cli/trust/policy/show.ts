@@ -17,35 +17,31 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
   const { policy, fleet } = view
   const { policyDigest } = await import('./digest.ts')
   context.show(view, () =>
-    fields(
+    fields(context, [
+      ['fleet', fleet],
       [
-        ['fleet', fleet],
-        [
-          'policy',
-          `version ${policy.version}; a change must be signed by ${policy.threshold} of ${policy.operators.length} operators`,
-        ],
-        ['digest', policyDigest(view)],
-        ...policy.operators.map(key => ['operator', key] as const),
-        ...policy.publishers.map(key => ['publisher', key] as const),
-        ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
-        ...(policy.pushes === 'publishers'
-          ? [['pushes', 'only publisher hosts accept pushes to their built-in registry'] as const]
-          : []),
-        ...(policy.signedOrders === true
-          ? [['orders', 'voters accept only signed orders (rollout commands such as abort and undo)'] as const]
-          : []),
-        ...Object.entries(policy.groups).map(([name, group]) => {
-          const budget =
-            group.maxUnavailable === undefined ? 'max-unavailable set per plan' : `at most ${group.maxUnavailable} down`
-          const reclaim = group.reclaimAfter === undefined ? '' : `${reclaimText(group.reclaimAfter)}; `
-          return [
-            `group ${name}`,
-            `${budget}; ${group.protected === true ? 'protected; ' : ''}${reclaim}first voters ${group.genesisVoters.join(' ')}`,
-          ] as const
-        }),
+        'policy',
+        `version ${policy.version}; a change must be signed by ${policy.threshold} of ${policy.operators.length} operators`,
       ],
-      context.paint,
-      context.width,
-    ),
+      ['digest', policyDigest(view)],
+      ...policy.operators.map(key => ['operator', key] as const),
+      ...policy.publishers.map(key => ['publisher', key] as const),
+      ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
+      ...(policy.pushes === 'publishers'
+        ? [['pushes', 'only publisher hosts accept pushes to their built-in registry'] as const]
+        : []),
+      ...(policy.signedOrders === true
+        ? [['orders', 'voters accept only signed orders (rollout commands such as abort and undo)'] as const]
+        : []),
+      ...Object.entries(policy.groups).map(([name, group]) => {
+        const budget =
+          group.maxUnavailable === undefined ? 'max-unavailable set per plan' : `at most ${group.maxUnavailable} down`
+        const reclaim = group.reclaimAfter === undefined ? '' : `${reclaimText(group.reclaimAfter)}; `
+        return [
+          `group ${name}`,
+          `${budget}; ${group.protected === true ? 'protected; ' : ''}${reclaim}first voters ${group.genesisVoters.join(' ')}`,
+        ] as const
+      }),
+    ]),
   )
 }

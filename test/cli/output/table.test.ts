@@ -79,14 +79,10 @@ test('wide characters take two columns, and escape sequences none', () => {
 
 test('wraps a long field value with a hanging indent', () => {
   expect(
-    fields(
-      [
-        ['fleet', 'one two three'],
-        ['id', 'x'],
-      ],
-      paint,
-      15,
-    ),
+    fields({ paint, width: 15 } as never, [
+      ['fleet', 'one two three'],
+      ['id', 'x'],
+    ]),
   ).toBe('fleet  one two\n       three\nid     x')
 })
 
