@@ -21,6 +21,9 @@ export interface Command {
   run(body: unknown, client: SerfClient, seq: Seq): Reply | Promise<Reply>
 }
 
+/** Commands by their wire names. */
+export type Commands = Readonly<Record<string, Command>>
+
 /** A command with a body. Errors that `run` throws become the reply. */
 export function command<B>(
   body: z.ZodType<B>,

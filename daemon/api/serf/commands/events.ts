@@ -4,37 +4,7 @@ import { counter, flag, payload, text } from '../codec.ts'
 import { TEXTS } from '../error-texts.ts'
 import { SERF_LIMITS } from '../limits.ts'
 import { matchesFilters, parseFilters, recordOf } from '../stream-events.ts'
-import { type Command, command } from './command.ts'
-
-export const event: Command = command(
-  z.object({ Name: text, Payload: payload, Coalesce: flag }),
-  async ({ Name, Payload, Coalesce }, { backend }) => {
-    await backend.fire({ name: Name, payload: Payload, coalesce: Coalesce })
-    return {}
-  },
-)
-
-export const stream: Command = command(z.object({ Type: text }), ({ Type }, client, seq) => {
-  const filters = parseFilters(Type)
-  if (filters === undefined) return { error: TEXTS.invalidFilter }
-  if (client.streams.has(seq)) return { error: TEXTS.streamExists }
-  if (client.streams.size >= SERF_LIMITS.streams)
-    return { error: `a client may have at most ${SERF_LIMITS.streams} streams; stop one first` }
-  const { backend, pending } = client
-  client.streams.set(seq, () => undefined) // Reserves the sequence number until the reply is written.
-  return {
-    after() {
-      const end = backend.listen(busEvent => {
-        if (matchesFilters(filters, busEvent))
-          client.send(
-            seq,
-            recordOf(busEvent, query => pending.add(query, backend.now())),
-          )
-      })
-      client.streams.set(seq, end)
-    },
-  }
-})
+import { type Commands, command } from './command.ts'
 
 /** Maps Serf's log levels to fleetd's. */
 const LEVELS: ReadonlyMap<string, SerfLogLevel> = new Map([
@@ -46,20 +16,6 @@ const LEVELS: ReadonlyMap<string, SerfLogLevel> = new Map([
 ])
 const NAMES = new Map<string, string>([...LEVELS].map(([name, level]) => [level, name]))
 
-export const monitor: Command = command(z.object({ LogLevel: text }), (body, client, seq) => {
-  const name = body.LogLevel.toUpperCase()
-  const level = LEVELS.get(name)
-  if (level === undefined) return { error: `Unknown log level: ${name.slice(0, 32)}` }
-  if (client.monitor !== undefined) return { error: TEXTS.monitorExists }
-  client.monitor = { seq, end: () => undefined }
-  return {
-    after() {
-      const end = client.backend.logs(level, line => client.send(seq, { Log: lineOf(line) }))
-      client.monitor = { seq, end }
-    },
-  }
-})
-
 /** Formats a line like Go's log package: `2006/01/02 15:04:05 [INFO] fleetd: ...`. */
 export function lineOf({ at, level, message }: SerfLogLine): string {
   const when = new Date(at)
@@ -69,13 +25,59 @@ export function lineOf({ at, level, message }: SerfLogLine): string {
   return `${day} ${time} [${NAMES.get(level) ?? 'ERR'}] fleetd: ${message}`
 }
 
-/** Ends a stream or the monitor. As in Serf, it always succeeds, because the client has already stopped listening. */
-export const stop: Command = command(z.object({ Stop: counter }), ({ Stop }, client) => {
-  client.streams.get(Stop)?.()
-  client.streams.delete(Stop)
-  if (client.monitor?.seq === Stop) {
-    client.monitor.end()
-    client.monitor = undefined
-  }
-  return {}
-})
+export const EVENT_COMMANDS: Commands = {
+  event: command(
+    z.object({ Name: text, Payload: payload, Coalesce: flag }),
+    async ({ Name, Payload, Coalesce }, { backend }) => {
+      await backend.fire({ name: Name, payload: Payload, coalesce: Coalesce })
+      return {}
+    },
+  ),
+
+  stream: command(z.object({ Type: text }), ({ Type }, client, seq) => {
+    const filters = parseFilters(Type)
+    if (filters === undefined) return { error: TEXTS.invalidFilter }
+    if (client.streams.has(seq)) return { error: TEXTS.streamExists }
+    if (client.streams.size >= SERF_LIMITS.streams)
+      return { error: `a client may have at most ${SERF_LIMITS.streams} streams; stop one first` }
+    const { backend, pending } = client
+    client.streams.set(seq, () => undefined) // Reserves the sequence number until the reply is written.
+    return {
+      after() {
+        const end = backend.listen(busEvent => {
+          if (matchesFilters(filters, busEvent))
+            client.send(
+              seq,
+              recordOf(busEvent, query => pending.add(query, backend.now())),
+            )
+        })
+        client.streams.set(seq, end)
+      },
+    }
+  }),
+
+  monitor: command(z.object({ LogLevel: text }), (body, client, seq) => {
+    const name = body.LogLevel.toUpperCase()
+    const level = LEVELS.get(name)
+    if (level === undefined) return { error: `Unknown log level: ${name.slice(0, 32)}` }
+    if (client.monitor !== undefined) return { error: TEXTS.monitorExists }
+    client.monitor = { seq, end: () => undefined }
+    return {
+      after() {
+        const end = client.backend.logs(level, line => client.send(seq, { Log: lineOf(line) }))
+        client.monitor = { seq, end }
+      },
+    }
+  }),
+
+  /** Ends a stream or the monitor. As in Serf, it always succeeds, because the client has already stopped listening. */
+  stop: command(z.object({ Stop: counter }), ({ Stop }, client) => {
+    client.streams.get(Stop)?.()
+    client.streams.delete(Stop)
+    if (client.monitor?.seq === Stop) {
+      client.monitor.end()
+      client.monitor = undefined
+    }
+    return {}
+  }),
+}

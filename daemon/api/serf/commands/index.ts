@@ -1,44 +1,13 @@
 // The commands of Serf's RPC protocol, version 1 (Serf's docs/agent/rpc), keyed by their wire names. Each command has a
 // schema for its body and a handler. A handler can access only the calling client and the backend.
 import type { Command } from './command.ts'
-import { event, monitor, stop, stream } from './events.ts'
-import {
-  forceLeave,
-  getCoordinate,
-  join,
-  key,
-  leave,
-  listKeys,
-  members,
-  membersFiltered,
-  stats,
-  tags,
-} from './fleet.ts'
-import { query, respond } from './queries.ts'
-import { auth, handshake } from './session.ts'
+import { EVENT_COMMANDS } from './events.ts'
+import { FLEET_COMMANDS } from './fleet.ts'
+import { QUERY_COMMANDS } from './queries.ts'
+import { SESSION_COMMANDS } from './session.ts'
 
 export type { Command, Reply } from './command.ts'
 
-export const COMMANDS: ReadonlyMap<string, Command> = new Map([
-  ['handshake', handshake],
-  ['auth', auth],
-  ['event', event],
-  ['force-leave', forceLeave],
-  ['join', join],
-  ['members', members],
-  ['members-filtered', membersFiltered],
-  ['tags', tags],
-  ['stream', stream],
-  ['monitor', monitor],
-  ['stop', stop],
-  ['leave', leave],
-  ['query', query],
-  ['respond', respond],
-  ['install-key', key],
-  ['use-key', key],
-  ['remove-key', key],
-  ['list-keys', listKeys],
-  ['get-primary-key', listKeys],
-  ['stats', stats],
-  ['get-coordinate', getCoordinate],
-])
+export const COMMANDS: ReadonlyMap<string, Command> = new Map(
+  Object.entries({ ...SESSION_COMMANDS, ...FLEET_COMMANDS, ...EVENT_COMMANDS, ...QUERY_COMMANDS }),
+)
