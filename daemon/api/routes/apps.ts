@@ -49,11 +49,8 @@ type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
 export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<keyof typeof APP_ROUTES> {
   const { groups, plans, appPeers } = rollouts
-  const { members } = memberFinder(cluster)
-  const present = (): MemberSnapshot[] =>
-    members()
-      .members()
-      .filter(({ status }) => status !== 'left')
+  const { members, list } = memberFinder(cluster)
+  const present = (): MemberSnapshot[] => list().filter(({ status }) => status !== 'left')
   const planOf = ({ plan }: AppState) => (plan === null ? undefined : plans.get(plan))
 
   async function askHost(member: MemberSnapshot, inquiry: Inquiry, signal: AbortSignal): Promise<HostVerdict> {
@@ -178,7 +175,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
         (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
         groups.known(params.group)
       const hasJobs = release?.run.preDeploy !== undefined || release?.run.jobs !== undefined
-      if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, members().members())
+      if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, list())
       const needs = release && selects && { selects, memory: memoryLimitOf(release) }
       const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }
       const placed = value && (await rollouts.rollouts.place(value, scope, signal)).hosts
@@ -190,7 +187,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       const app = { perApp: capabilitiesOfLedger(value).perAppRollouts, hasReplicas: placement?.replicas != null }
       const deployer = query.deployer ?? null
       const grants = deployer === null ? undefined : grantsOf(cluster.trust.demand().policy, [deployer])
-      const lookup = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }
+      const lookup = { members: list, ledger: groups.known, manifest: appPeers.manifest }
       const warnings =
         release === undefined || body.restart ? [] : await checkServices(release, params.group, grants, lookup, signal)
       let asked = 0

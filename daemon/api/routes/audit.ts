@@ -10,11 +10,10 @@ const DEFAULT_LIMIT = 50
 export function auditHandlers({ cluster }: ServerDeps) {
   const { auditor } = cluster
   const { self } = cluster.network
-  const { members, find, nameOf } = memberFinder(cluster)
+  const { list, find, nameOf } = memberFinder(cluster)
   const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
   const reachable = (): NodeId[] =>
-    members()
-      .members()
+    list()
       .filter(member => member.id === self || isReachable(member))
       .map(member => member.id)
 

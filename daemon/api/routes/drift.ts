@@ -10,8 +10,7 @@ import { memberFinder } from './member-finder.ts'
 export function driftHandlers({ cluster, host, rollouts }: ServerDeps) {
   const orders = rollouts.nodeOrders
   const { self } = cluster.network
-  const finder = memberFinder(cluster)
-  const { find, nameOf } = finder
+  const { list, find, nameOf } = memberFinder(cluster)
   const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
 
@@ -25,10 +24,7 @@ export function driftHandlers({ cluster, host, rollouts }: ServerDeps) {
     const value = read ?? rollouts.groups.known(name)
     const local = new Map(read === null ? ledgersAhead(rollouts.localLedgers(), name, value) : [])
     if (value === undefined && local.size === 0) return undefined
-    const members = finder
-      .members()
-      .members()
-      .filter(({ group, status }) => group === name && status !== 'left')
+    const members = list().filter(({ group, status }) => group === name && status !== 'left')
     const { blockersOf } = rollouts.rollouts
     const reported = members.flatMap(member => member.layers.map(({ layer }) => layer))
     const shared = value === undefined ? [] : [...Object.keys(targetsOf(value)), ...reported]
@@ -64,7 +60,7 @@ export function driftHandlers({ cluster, host, rollouts }: ServerDeps) {
       host.evidence.list(query.node === undefined ? undefined : find(query.node).id, signal),
     'GET /v1/evidence/:digest': ({ params }, signal) => host.evidence.get(params.digest, signal),
     async 'GET /v1/divergence'(_request, signal) {
-      const members = finder.members().members()
+      const members = list()
       const groups = [...new Set(members.map(({ group }) => group))].sort()
       const found = await Promise.all(groups.map(group => layersOf(group, signal)))
       return {
@@ -73,9 +69,7 @@ export function driftHandlers({ cluster, host, rollouts }: ServerDeps) {
       }
     },
     async 'GET /v1/hotfixes'(_request, signal) {
-      const nodes = finder
-        .members()
-        .members()
+      const nodes = list()
         .filter(member => member.taint.includes('hotfix') && (member.id === self || isReachable(member)))
         .map(member => member.id)
       const answers = await Promise.allSettled(nodes.map(node => orders.report(node, signal)))

@@ -22,7 +22,7 @@ import { auditRefusal } from './refusals.ts'
 export function imageHandlers(deps: ServerDeps) {
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
-  const { members } = memberFinder(deps.cluster)
+  const { list } = memberFinder(deps.cluster)
   const imageView = (image: StoredImage, why = retention.whyKept()) => ({
     digest: image.digest,
     name: image.manifest.name,
@@ -68,7 +68,7 @@ export function imageHandlers(deps: ServerDeps) {
         {
           ...build,
           kind,
-          fleetKeys: keysOfFleet(policy, members().members()),
+          fleetKeys: keysOfFleet(policy, list()),
           wasUpgradedFromFirst: !deps.node.dataDir.acceptsReleases,
         },
         { signal, onProgress: done => progress({ done, total: done }) },
@@ -121,7 +121,7 @@ export function replicaHandlers(deps: ServerDeps) {
   const { cluster } = deps
   const { trust, network, audit } = cluster
   const { images, copyOrders } = deps.images
-  const { members, nameOf } = memberFinder(cluster)
+  const { list, nameOf } = memberFinder(cluster)
   const { known, digestOf } = imageFinder(deps.images)
   const imageCopies = (reference: string): ImageCopies => {
     const image = known(reference)
@@ -167,8 +167,7 @@ export function replicaHandlers(deps: ServerDeps) {
     'GET /v1/images/:ref/peers'({ params }) {
       const digest = digestOf(params.ref)
       const traffic = images.peers(digest)
-      const offering = members()
-        .members()
+      const offering = list()
         .filter(member => member.id !== network.self && member.images.includes(digest))
         .map(member => member.id)
       const offers = new Set(offering)

@@ -14,10 +14,10 @@ import type { Handlers, OpenTunnel } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
 
 export function jobHandlers({ cluster, rollouts }: ServerDeps): Handlers<keyof typeof JOB_ROUTES> {
-  const { members, nameOf } = memberFinder(cluster)
+  const { list, nameOf } = memberFinder(cluster)
   return {
     async 'GET /v1/jobs/:group/:app'({ params: { group, app } }, signal) {
-      const known = members().members()
+      const known = list()
       if (!known.some(member => member.group === group))
         throw new FleetError('not-found', `no host is in group ${group}; see "fleetctl members"`)
       const state = appState(await readOrThrow(rollouts.groups, group, signal), app)

@@ -16,16 +16,16 @@ export function logHandlers({
   host,
   rollouts: { groups, plans },
 }: ServerDeps): Handlers<keyof typeof LOG_ROUTES> {
-  const { members, find } = memberFinder(cluster)
+  const { list, find } = memberFinder(cluster)
   return {
     async 'GET /v1/logs/:group/:app'({ params: { group, app }, query }, update, signal) {
       const only = query.node === undefined ? undefined : find(query.node)
       if (only !== undefined && only.group !== group)
         throw new FleetError('not-found', `${only.name} is in group ${only.group}, not in ${group}`)
       const candidates = (): MemberSnapshot[] =>
-        members()
-          .members()
-          .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
+        list().filter(
+          member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id),
+        )
       /**
        * Returns the hosts on which a rollout is installing the app. They are read from the ledger, because a host
        * reports the app only after its update has finished.

@@ -84,11 +84,9 @@ function whyNotReached(error: unknown): string {
  * the node is alive or away.
  */
 export function forceLeave({ cluster }: ServerDeps, reference: string, prune: boolean): void {
-  const { members, find } = memberFinder(cluster)
+  const { list, find } = memberFinder(cluster)
   // A rebuilt host reuses its name, so apply the command to every departed member with that name.
-  const gone = members()
-    .members()
-    .filter(member => member.name === reference && !isLiving(member))
+  const gone = list().filter(member => member.name === reference && !isLiving(member))
   for (const member of gone.length > 0 ? gone : [find(reference)]) dismiss(cluster, member, prune)
 }
 

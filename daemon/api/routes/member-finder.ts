@@ -3,11 +3,11 @@ import { FleetError, membersCalled, type NodeId } from '../../../protocol/index.
 import type { Members } from '../../cluster/members/index.ts'
 import type { ClusterDeps } from '../deps.ts'
 
-export type MemberFinderDeps = Pick<ClusterDeps, 'trust' | 'members'>
-
 export interface MemberFinder {
   /** Returns the member list. Throws `unclaimed` until the daemon has joined a fleet. */
   members(): Members
+  /** Lists every member. Throws like `members`. */
+  list(): readonly MemberSnapshot[]
   /**
    * Finds a member by name, id, or a prefix of either. If members share a name, a live one is preferred. Throws
    * `not-found` if no member matches, and `conflict` if several do.
@@ -17,13 +17,14 @@ export interface MemberFinder {
   nameOf(node: NodeId): string
 }
 
-export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
+export function memberFinder(cluster: ClusterDeps): MemberFinder {
   const members = (): Members => {
     cluster.trust.demand()
     return cluster.members()!
   }
+  const list = (): readonly MemberSnapshot[] => members().members()
   const find = (reference: string): MemberSnapshot => {
-    const found = membersCalled(members().members(), reference)
+    const found = membersCalled(list(), reference)
     if (found.length === 0)
       throw new FleetError('not-found', `no member ${JSON.stringify(reference)}; see "fleetctl members"`)
     if (found.length > 1)
@@ -33,5 +34,5 @@ export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
       )
     return found[0]!
   }
-  return { members, find, nameOf: node => cluster.members()?.find(node)?.name ?? node }
+  return { members, list, find, nameOf: node => cluster.members()?.find(node)?.name ?? node }
 }

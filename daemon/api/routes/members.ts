@@ -13,10 +13,10 @@ import { rttOf } from './rtt.ts'
 /** Routes for members, their services, host promises and round-trip times. */
 export function memberHandlers(deps: ServerDeps) {
   const { network } = deps.cluster
-  const { members, find } = memberFinder(deps.cluster)
-  const source = { self: network.self, members: () => members().members(), now: deps.node.now }
+  const { members, list, find } = memberFinder(deps.cluster)
+  const source = { self: network.self, members: list, now: deps.node.now }
   const instances = async (only: { service?: string | undefined; group?: string | undefined }) =>
-    (await instancesInTurns(members().members())).filter(
+    (await instancesInTurns(list())).filter(
       ({ service, group }) => service === (only.service ?? service) && group === (only.group ?? group),
     )
 
@@ -31,7 +31,7 @@ export function memberHandlers(deps: ServerDeps) {
       (await mapInTurns(await instances(query), instance => scrapeTargets([instance]))).flat(),
     'GET /v1/promises'({ query }) {
       const node = query.node === undefined ? undefined : find(query.node).id
-      return { promises: promisesOf(members().members()).filter(each => node === undefined || each.node === node) }
+      return { promises: promisesOf(list()).filter(each => node === undefined || each.node === node) }
     },
     async 'POST /v1/promises/:name/report'({ params, body }) {
       await deps.host.promises.report(params.name, body.problem ?? null)

@@ -40,7 +40,7 @@ export function rolloutHandlers(deps: ServerDeps) {
   const { trust } = deps.cluster
   const { images, store } = deps.images
   const { rollouts } = deps.rollouts
-  const { find, members } = memberFinder(deps.cluster)
+  const { find, list } = memberFinder(deps.cluster)
   /**
    * Resolves `name:version` using the group's own rollout history, because each group builds a separate release for the
    * same version. Among the matching releases, picks the newest that was fully rolled out, or else simply the newest.
@@ -100,7 +100,7 @@ export function rolloutHandlers(deps: ServerDeps) {
       const signal = abort === undefined ? caller : timeLimit(SUPERSEDE_TIMEOUT_MS)
       await yieldIfBusy()
       const { groups, appPeers } = deps.rollouts
-      const services = { members: () => members().members(), ledger: groups.known, manifest: appPeers.manifest }
+      const services = { members: list, ledger: groups.known, manifest: appPeers.manifest }
       await assertDeployerMayRun(deps.cluster, images, services, statement, signal)
       trust.demand()
       return rollouts.submit(statement, signal, abort)

@@ -51,7 +51,7 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
 function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
   const { node: self, cluster } = init
   const { queries, eventBus } = cluster
-  const { members } = memberFinder(cluster)
+  const { members, list } = memberFinder(cluster)
   const events = (): Events => {
     cluster.trust.demand()
     return cluster.events()!
@@ -64,7 +64,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
   }
   return {
     now: self.now,
-    members: () => members().members(),
+    members: list,
     async join(targets, signal) {
       let reached = 0
       for (const token of targets.filter(isToken)) reached += (await joinFleet(init, { token }, signal)).reached.length
@@ -85,7 +85,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
     stop: () => self.requestStop({ leave: true }),
     async forceLeave(node, prune) {
       // Require an exact name or id, as Serf does. With fleetctl's prefix matching, `web1` could mark `web10` as left.
-      const all = members().members()
+      const all = list()
       if (!all.some(({ id, name }) => name === node || id === node))
         throw new FleetError('not-found', `no member ${JSON.stringify(node)}; see "fleetctl members"`)
       forceLeave(init, node, prune)
@@ -97,7 +97,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       await events().fire(event)
     },
     async query(query, on, signal) {
-      const all = withoutSuperseded(members().members())
+      const all = withoutSuperseded(list())
       const named = new Set(query.nodes)
       const nodes = all.filter(({ id, name }) => named.has(name) || named.has(id)).map(({ id }) => id)
       // If none of the requested nodes is a member, just wait out the timeout, as Serf does. Sending the query with an
@@ -109,7 +109,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       await queries.ask({ ...query, nodes, groups: [], zones: [] }, on, signal)
     },
     coordinate(node) {
-      const all = members().members()
+      const all = list()
       const named = all.filter(({ name }) => name === node)
       const found = named.find(({ status }) => status === 'alive') ?? named[0] ?? all.find(({ id }) => id === node)
       return found?.coordinate ?? undefined
