@@ -1,6 +1,6 @@
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
-import { type Check, type Facts, type Finding, names } from './types.ts'
+import { type Check, checkFailed, type Facts, type Finding, names } from './types.ts'
 
 /** Fetches the apps that share an OS user. Never throws, and returns nothing if an older daemon lacks the route. */
 export function gatherSharedUsers(client: Context['client']): Promise<Pick<Facts, 'sharedUsers' | 'sharedUsersError'>> {
@@ -83,12 +83,7 @@ export const ISOLATION: Check = {
     const others = sharedUsers.filter(({ node }) => node !== info.id || own.length === 0)
     const findings = [...own, ...missingProtections(facts), ...sharedUserFindings(others)]
     if (sharedUsersError !== undefined)
-      findings.push({
-        severity: 'warning',
-        what: `failed to check whether apps share an OS user: ${sharedUsersError}`,
-        mend: 'Fix the other reported problems, then try again with a longer timeout.',
-        run: 'fleetctl doctor --timeout 1m',
-      })
+      findings.push(checkFailed(`failed to check whether apps share an OS user: ${sharedUsersError}`))
     return findings
   },
   good(facts) {

@@ -2,7 +2,7 @@ import type { MemberView } from '../../protocol/api/index.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
 import { USE_PLACEMENT } from '../apps/status/misplaced.ts'
 import { plural } from '../output/text.ts'
-import { type Check, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
+import { type Check, checkFailed, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
 
 /** Returns one finding for each distinct reason why hosts refuse a release. */
 function refusalsOf({ app, group, refusals }: ReleaseFact): Finding[] {
@@ -52,14 +52,7 @@ const RELEASES: Check = {
   inspect(facts) {
     if (facts.releasesError === undefined)
       return facts.releases.flatMap(release => [...refusalsOf(release), ...placementFindings(release)])
-    return [
-      {
-        severity: 'warning',
-        what: `the apps of the fleet could not be checked: ${facts.releasesError}`,
-        mend: 'Fix the other reported problems, then try again with a longer timeout.',
-        run: 'fleetctl doctor --timeout 1m',
-      },
-    ]
+    return [checkFailed(`the apps of the fleet could not be checked: ${facts.releasesError}`)]
   },
   good({ releases, checkup, ledgers }) {
     if (checkup.user === undefined) return { skipped: 'this fleetd is too old to run releases' }

@@ -5,7 +5,7 @@ import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
 import { hasEnded } from '../rollouts/find.ts'
 import { diagnoseMember } from './members.ts'
-import { type Check, type Facts, type Finding, names, unreadableIn } from './types.ts'
+import { type Check, checkFailed, type Facts, type Finding, names, unreadableIn } from './types.ts'
 
 /** Fetches how hosts differ from their target images. Never throws, so that a failure cannot stop the other checks. */
 export const gatherTargets = (client: Context['client']): Promise<NonNullable<Facts['targets']>> =>
@@ -91,14 +91,7 @@ function findingOf(off: OffTarget): Finding {
 
 function unchecked({ targets }: Facts): Finding[] {
   if (targets === undefined || !('error' in targets)) return []
-  return [
-    {
-      severity: 'warning',
-      what: `failed to check whether the members run their target images: ${targets.error}`,
-      mend: 'Fix the other reported problems, then try again with a longer timeout.',
-      run: 'fleetctl doctor --timeout 1m',
-    },
-  ]
+  return [checkFailed(`failed to check whether the members run their target images: ${targets.error}`)]
 }
 
 export const TARGETS: Check = {

@@ -130,3 +130,11 @@ export const unreadableIn = (groups: readonly string[]): Skipped => ({
 })
 
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')
+
+/** The warning of a check whose request to the daemon failed. */
+export const checkFailed = (what: string): Finding => ({
+  severity: 'warning',
+  what,
+  mend: 'Fix the other reported problems, then try again with a longer timeout.',
+  run: 'fleetctl doctor --timeout 1m',
+})
