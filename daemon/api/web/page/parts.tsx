@@ -211,3 +211,39 @@ export function Answered<T>({
   if (answer.state === 'refused') return <p class="problem">{answer.reason}</p>
   return <>{children(answer.value)}</>
 }
+
+/** A drop-down filter. Its first option, "all", has the empty value. */
+export function Choice(props: {
+  label: string
+  value: string
+  options: readonly (readonly [value: string, word: string])[]
+  onChange: (value: string) => void
+}) {
+  return (
+    <label>
+      {props.label}
+      <select value={props.value} onChange={event => props.onChange(event.currentTarget.value)}>
+        <option value="">all</option>
+        {props.options.map(([value, word]) => (
+          <option key={value} value={value}>
+            {word}
+          </option>
+        ))}
+      </select>
+    </label>
+  )
+}
+
+export function SearchField(props: { placeholder: string; value: string; onInput: (text: string) => void }) {
+  return (
+    <label>
+      Find
+      <input
+        type="search"
+        placeholder={props.placeholder}
+        value={props.value}
+        onInput={event => props.onInput(event.currentTarget.value)}
+      />
+    </label>
+  )
+}

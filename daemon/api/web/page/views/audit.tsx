@@ -3,7 +3,7 @@ import type { AuditList, AuditVerified } from '../../../../../protocol/index.ts'
 import type { Fleet } from '../fleet.ts'
 import { keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer } from '../live.ts'
-import { Answered, Table } from '../parts.tsx'
+import { Answered, SearchField, Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
 /** How many of the newest entries are requested. */
@@ -24,15 +24,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
         {self && " Each member's page links to that member's audit log."}
       </p>
       <form class="filter" onSubmit={event => event.preventDefault()}>
-        <label>
-          Find
-          <input
-            type="search"
-            placeholder="kind, subject, key, text"
-            value={text}
-            onInput={event => setText(event.currentTarget.value)}
-          />
-        </label>
+        <SearchField placeholder="kind, subject, key, text" value={text} onInput={setText} />
         <button type="button" disabled={checked} onClick={() => setChecked(true)}>
           Verify the log
         </button>

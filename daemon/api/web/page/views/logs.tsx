@@ -2,6 +2,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { AppHost, LogUpdate } from '../../../../../protocol/index.ts'
 import { printable, stampOf } from '../format.ts'
 import { follow } from '../live.ts'
+import { Choice } from '../parts.tsx'
 
 const KEPT_LINES = 1_000
 const TAIL_LINES = { most: 100, least: 5 }
@@ -29,17 +30,7 @@ export function Logs({ group, app, hosts }: { group: string; app: string; hosts:
   return (
     <>
       <div class="filter">
-        <label>
-          Host
-          <select value={node} onChange={event => setNode(event.currentTarget.value)}>
-            <option value="">all</option>
-            {hosts.map(host => (
-              <option key={host.node} value={host.node}>
-                {host.name}
-              </option>
-            ))}
-          </select>
-        </label>
+        <Choice label="Host" value={node} options={hosts.map(host => [host.node, host.name])} onChange={setNode} />
       </div>
       {problem !== '' && <p class="problem">{problem}</p>}
       <Output rows={rows} label={`Output of ${app}`} />

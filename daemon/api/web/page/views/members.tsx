@@ -15,7 +15,7 @@ import {
 import { ageOf, numberOf, plural } from '../format.ts'
 import { type Column, List } from '../list.tsx'
 import { useNow } from '../live.ts'
-import { Mark } from '../parts.tsx'
+import { Choice, Mark, SearchField } from '../parts.tsx'
 import { memberLink, membersLink } from '../route.ts'
 
 const ORDERS: Readonly<Record<SortOrder, string>> = {
@@ -38,15 +38,7 @@ export function MembersView({ fleet, filter }: { fleet: Fleet; filter: Filter })
     <>
       <h1>Members</h1>
       <form class="filter" onSubmit={event => event.preventDefault()}>
-        <label>
-          Find
-          <input
-            type="search"
-            placeholder="name, id, version, tag"
-            value={filter.text}
-            onInput={event => change({ text: event.currentTarget.value })}
-          />
-        </label>
+        <SearchField placeholder="name, id, version, tag" value={filter.text} onInput={text => change({ text })} />
         <Choice
           label="State"
           value={filter.condition}
@@ -90,27 +82,6 @@ function useNames(fleet: Fleet, key: 'zone' | 'group'): [string, string][] {
   return useMemo(
     () => [...new Set([...fleet.members.values()].map(member => member[key]))].sort(compare).map(name => [name, name]),
     [fleet, key],
-  )
-}
-
-function Choice(props: {
-  label: string
-  value: string
-  options: readonly (readonly [value: string, word: string])[]
-  onChange: (value: string) => void
-}) {
-  return (
-    <label>
-      {props.label}
-      <select value={props.value} onChange={event => props.onChange(event.currentTarget.value)}>
-        <option value="">all</option>
-        {props.options.map(([value, word]) => (
-          <option key={value} value={value}>
-            {word}
-          </option>
-        ))}
-      </select>
-    </label>
   )
 }
 
