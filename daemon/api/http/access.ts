@@ -2,6 +2,9 @@ import { hostname } from 'node:os'
 import { bearerIn, type Millis } from '../../../protocol/index.ts'
 import type { DamageLog } from '../../base/state/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
+import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
+import type { NodeDeps } from '../deps.ts'
+import { apiAddresses, tcpAddresses } from './addresses.ts'
 import { givenIdentity, ownIdentity, type TlsIdentity } from './identity.ts'
 
 /** The credentials for TCP clients: the server's certificate, and the token that clients must present. */
@@ -17,37 +20,26 @@ export interface Access {
   now(): Millis
 }
 
-export interface AccessInit {
-  readonly tokenFile: string
-  /** Set both `certFile` and `keyFile`, or neither. If unset, a certificate and key are generated in `directory`. */
-  readonly certFile: string | undefined
-  readonly keyFile: string | undefined
-  readonly directory: string
-  /** Host names and IP addresses for a generated certificate, besides loopback and the system's host name. */
-  readonly names: readonly string[]
-  readonly damage?: DamageLog
-  now(): Millis
-}
-
 const CLIENTS = 'clients of the API'
 
-/** Reads the token, and loads or generates the certificate. Errors name the invalid file. */
-export async function openAccess({
-  tokenFile,
-  certFile,
-  keyFile,
-  directory,
-  names,
-  now,
-  damage,
-}: AccessInit): Promise<Access> {
+/**
+ * Reads the token, and loads the configured certificate or else generates one in the data directory. Errors name the
+ * invalid file. Returns undefined without `--api-token-file` or without a TCP address.
+ */
+export async function configuredAccess(node: NodeDeps): Promise<Access | undefined> {
+  const { config, dataDir, now } = node
+  const { apiTokenFile: tokenFile, apiCertFile: certFile, apiKeyFile: keyFile } = config
+  const tcp = tcpAddresses(apiAddresses(node))
+  if (tokenFile === undefined || tcp.length === 0) return undefined
+  const endpoints = [...tcp, ...config.advertise].flatMap(address => expandWildcard(endpointOf(parseAddress(address))))
+  const names = [config.name, ...endpoints.map(({ host }) => host)]
   const token = bearerIn(await readTokenFile(tokenFile, CLIENTS), CLIENTS)
   const read = (replaceInto?: DamageLog): Promise<TlsIdentity> =>
     certFile !== undefined && keyFile !== undefined
       ? givenIdentity({ certFile, keyFile })
-      : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now(), replaceInto)
+      : ownIdentity(dataDir.path, [...new Set([...LOOPBACK, hostname(), ...names])], now(), replaceInto)
   // Replace damaged files only at startup. On a reload, keep the loaded certificate instead of generating a new one.
-  let identity = await read(damage)
+  let identity = await read(dataDir.damage)
   return {
     token,
     get identity() {

@@ -1,6 +1,7 @@
 // The HTTP server of the API: JSON over a Unix socket, over loopback TCP, or over TLS with a token or a deployer key.
 // It authenticates and validates requests, then calls the handlers that it is given (see ../routes).
-export { apiAddresses, configuredAccess, tcpAddresses } from './addresses.ts'
+export { configuredAccess } from './access.ts'
+export { apiAddresses, tcpAddresses } from './addresses.ts'
 export { type Api, createApi } from './api.ts'
 export { recycleBody } from './binary-body.ts'
 export type { Deployers } from './deployer.ts'
