@@ -1,5 +1,5 @@
 import { AGENT_LAYER, capabilitiesOf, type Digest, isReachable, type MemberView } from '../../../protocol/index.ts'
-import { listed } from '../../apps/deploy/preflight.ts'
+import { byText } from '../../apps/deploy/preflight.ts'
 import { isOlder } from '../../version.ts'
 
 export type Host = Pick<MemberView, 'id' | 'name' | 'group' | 'status' | 'version' | 'features' | 'layers'>
@@ -62,10 +62,6 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
 
 /** Explains why hosts cannot be upgraded, with one `HOSTS: REASON` line per distinct reason. */
 export function describeObstacles(hosts: readonly Host[], target: Target, force: boolean): string[] {
-  const names = new Map<string, string[]>()
-  for (const host of hosts) {
-    const text = obstacleOf(host, verdictOf(host, target, force), target)
-    names.set(text, [...(names.get(text) ?? []), host.name])
-  }
-  return [...names].map(([text, each]) => `${listed(each)}: ${text}`)
+  const textOf = (host: Host): string => obstacleOf(host, verdictOf(host, target, force), target)
+  return byText(hosts.map(host => ({ name: host.name, text: textOf(host) })))
 }
