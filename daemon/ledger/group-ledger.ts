@@ -12,7 +12,7 @@ import {
 import { timeLimit } from '../base/time-limit.ts'
 import { Quorum, type QuorumDeps } from './client/quorum.ts'
 import { Announcements } from './gossip/announcements.ts'
-import { GroupNews, type NewsDeps } from './gossip/news.ts'
+import { GroupNews } from './gossip/news.ts'
 import { ValuePublisher, type ValuePublisherDeps } from './gossip/publisher.ts'
 import { openSignedValue, type SignedAnnouncement, type SignedValue } from './gossip/signed-values.ts'
 import { GroupView } from './group-view.ts'
@@ -43,7 +43,7 @@ const PROPOSAL_DISCOVERY_MS = 1_000
  */
 const VERIFY_JITTER_MS = 10_000
 
-export interface GroupLedgerDeps extends NewsDeps, ValuePublisherDeps, OwnVoterDeps, QuorumDeps {
+export interface GroupLedgerDeps extends ValuePublisherDeps, OwnVoterDeps, QuorumDeps {
   /** Called with each newer value, and with the last value after each poll. */
   readonly onValue: (value: LedgerValue) => void
   readonly stopping: AbortSignal
@@ -75,7 +75,7 @@ export class GroupLedger {
   constructor(group: string, deps: GroupLedgerDeps) {
     this.view = new GroupView(group, deps.trust)
     this.news = new GroupNews(this.view, deps)
-    this.announcements = new Announcements(group, deps)
+    this.announcements = new Announcements(group, deps.network)
     this.#publisher = new ValuePublisher(this.news, this.announcements, deps)
     this.voter = new OwnVoter(this.view, this.news, deps)
     this.quorum = new Quorum(this.view, this.voter, deps)

@@ -1,4 +1,4 @@
-import { type Millis, type NodeId, openOrReuse, PLAN, type Plan, type Statement } from '../../protocol/index.ts'
+import { type NodeId, openOrReuse, PLAN, type Plan, type Statement } from '../../protocol/index.ts'
 import {
   createVoter,
   type LedgerAction,
@@ -6,19 +6,17 @@ import {
   type ProposerOutcome,
   refersTo,
 } from '../../rollout/index.ts'
-import type { DataDir } from '../base/state/index.ts'
-import type { FleetClock } from '../cluster/fleet-clock.ts'
 import type { GossipVerdict } from '../network/index.ts'
 import { createForwarder } from './client/forwarder.ts'
 import { withVoterTime } from './client/proposal-server.ts'
 import { createLedgerStats, type LedgerStats } from './client/stats.ts'
+import type { LedgerContext } from './context.ts'
 import { serveAnnouncements } from './gossip/announcements.ts'
-import { type NewsDeps, serveNews } from './gossip/news.ts'
+import { serveNews } from './gossip/news.ts'
 import { openAnnouncement, openSignedValue } from './gossip/signed-values.ts'
 import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
 import { genesisVoters } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
-import type { PlanValidator } from './plans/validator.ts'
 import { createVoterStore } from './voter/store.ts'
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
@@ -55,19 +53,9 @@ export interface LedgerTable extends GroupLedgers {
   stop(): void
 }
 
-export interface LedgerTableInit
-  extends NewsDeps,
-    Pick<GroupLedgerDeps, 'plans' | 'handovers' | 'rules' | 'onValue' | 'takesDeltas' | 'log'> {
-  readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
-  readonly validator: Pick<PlanValidator, 'checkStart'>
-  /** The time against which the voter checks a plan's expiry. Setting the host's clock back does not lower it. */
-  readonly latest: () => Millis
-  readonly fleetClock: FleetClock
-}
-
 /** Creates the table of group ledgers. It registers RPC services, so call it before the network starts. */
-export function createLedgerTable(init: LedgerTableInit): LedgerTable {
-  const { network, trust, members, plans, validator, now, fleetClock, log } = init
+export function createLedgerTable(context: LedgerContext, onValue: GroupLedgerDeps['onValue']): LedgerTable {
+  const { dataDir, network, trust, members, plans, validator, latest, fleetClock, log } = context
   const { self } = network
   const ledgers = new Map<string, GroupLedger>()
   const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
@@ -77,29 +65,23 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   // Do not recheck a stored plan's signers. They were authorized when the plan was accepted, but may since have been
   // removed from the policy.
   const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => openOrReuse(PLAN, trust.demand().fleet, bytes)
-  const store = createVoterStore(init.dataDir, openStoredPlan, log)
-  const context = {
+  const store = createVoterStore(dataDir, openStoredPlan, log)
+  const voterContext = {
     self,
     plan: plans.get,
     genesisVoters: (group: string) => genesisVoters(trust, group),
     planRejection: (plan: Statement<Plan>) => validator.checkStart(plan)?.reason,
-    now: init.latest,
+    now: latest,
     recovered: (group: string) => ledgers.get(group)?.view.recovery?.first,
   }
   const deps: GroupLedgerDeps = {
-    ...init,
+    ...context,
+    onValue,
     store,
     mayWrite,
     stats: createLedgerStats(),
-    voter: createVoter(context, store, openStoredPlan),
-    forward: createForwarder({
-      network,
-      members,
-      mayWrite,
-      known,
-      baseOf: group => of(group).announcements.newest(),
-      now,
-    }),
+    voter: createVoter(voterContext, store, openStoredPlan),
+    forward: createForwarder(context, { mayWrite, known, baseOf: group => of(group).announcements.newest() }),
     startedAt: performance.now(),
     stopping: stopping.signal,
   }

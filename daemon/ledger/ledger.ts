@@ -1,9 +1,9 @@
 import { encodeDocument } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
-import { takeDeltas } from '../cluster/legacy/whole-messages.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { registersOf } from './client/registers.ts'
+import type { LedgerContext } from './context.ts'
 import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
 import { createHostLedger, type HostLedger } from './local/local.ts'
 import type { LocalSyncInit } from './local/local-sync.ts'
@@ -15,7 +15,6 @@ import { FirstVoterRole } from './reconfiguration/first-voter.ts'
 import { HandoverStore } from './reconfiguration/handover-store.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './reconfiguration/voter-upkeep.ts'
 import { createRecoveries, type Recoveries } from './recovery/recovery.ts'
-import { createAskerCheck } from './voter/askers.ts'
 import { createVoterReport, type VoterReport } from './voter/report.ts'
 import { serveVoter } from './voter/server.ts'
 
@@ -46,7 +45,7 @@ export function createLedger(
   local: Pick<LocalSyncInit, 'holdsPermit' | 'selectors'>,
   voterTimeoutMs: number,
 ): Ledger {
-  const { network, trust, directory, subscriptions, now, latest, fleetClock, random, log } = node
+  const { network, trust, directory, subscriptions, log } = node
   const values = createListeners<[LedgerValue]>()
   const validator = createPlanValidator(node, id => plans.get(id))
   const plans: Plans = createPlans({
@@ -62,34 +61,16 @@ export function createLedger(
   })
   const handovers = new HandoverStore(node.dataDir, trust)
   const members = ledgerMembersOf(node, plans, handovers)
-  const groups: LedgerTable = createLedgerTable({
-    network,
-    trust,
-    members,
-    plans,
-    handovers,
-    validator,
-    now,
-    latest,
-    fleetClock,
-    random,
-    log,
-    dataDir: node.dataDir,
-    rules: groupRulesOf(node),
-    hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
-    onValue: values.emit,
-    takesDeltas: () => takeDeltas(directory.all()),
-  })
-  const checkAsker = createAskerCheck(node, plans)
-  serveVoter(groups, { network, trust, members, plans, validator, checkAsker, now, fleetClock, log })
+  const context: LedgerContext = { ...node, members, plans, validator, handovers, rules: groupRulesOf(node) }
+  const groups: LedgerTable = createLedgerTable(context, values.emit)
+  serveVoter(context, groups)
   const registers = registersOf(groups, handovers, network.self)
   // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.
   // Count every known group as having one, in case this node created the ledger and has lost the record of it.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
-  const firstVoterRole = new FirstVoterRole(node, { handovers, members, begun })
-  const host: HostLedger = createHostLedger(node, { groups, plans, validator, ...local })
+  const firstVoterRole = new FirstVoterRole(context, begun)
+  const host: HostLedger = createHostLedger(context, { groups, ...local })
   const recoveries = createRecoveries(node, groups, plans)
-  const isLocal = (): boolean => host.local().size > 0
 
   subscriptions.topic('rollouts', groups.gossip)
   subscriptions.deltasTopic('notice', groups.hear)
@@ -110,18 +91,13 @@ export function createLedger(
   })
 
   return {
-    propose: groups.propose,
-    read: groups.read,
+    ...groups,
     subscribe: values.subscribe,
-    known: groups.known,
-    isCurrent: groups.isCurrent,
-    follow: groups.follow,
-    stats: groups.stats,
     host,
     plans,
     validator,
     voters: createVoterUpkeep(node, { registers, groups, members, firstVoterRole, replaceAfterMs: voterTimeoutMs }),
-    reportVoters: createVoterReport(node, { groups, recoveries, isLocal }),
+    reportVoters: createVoterReport(node, groups, recoveries, host),
     recoveries,
     async start(group) {
       await host.start()

@@ -1,5 +1,6 @@
 import { type Address, budgetOf, isKnownToLack, type NodeId } from '../../protocol/index.ts'
 import type { GroupRules } from '../../rollout/index.ts'
+import { takeDeltas } from '../cluster/legacy/whole-messages.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { mayConvert } from './plans/conversion.ts'
 import type { Plans } from './plans/plans.ts'
@@ -17,6 +18,8 @@ export interface LedgerMembers {
   isMember(node: NodeId): boolean
   /** Whether the group exists: it has members or plans, or is named in a policy or a handover. */
   isGroup(group: string): boolean
+  /** Whether every member understands a ledger value that is gossiped as a delta against an earlier value. */
+  takeDeltas(): boolean
   /** Members with a link to this node. */
   neighbours(): readonly NodeId[]
   /** Lists the live members other than this node, optionally filtered by group. */
@@ -38,6 +41,7 @@ export const ledgerMembersOf = (
     handovers.excepts(group) ||
     trust.demand().chain.some(({ body }) => body.groups[group] !== undefined) ||
     directory.hasGroup(group),
+  takeDeltas: () => takeDeltas(directory.all()),
   neighbours: () => directory.members()?.links() ?? [],
   alive: wanted =>
     (wanted === undefined ? directory.all() : directory.inGroup(wanted))

@@ -10,9 +10,8 @@ import {
   type ProposerOutcome,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { Network } from '../../network/index.ts'
+import type { LedgerContext } from '../context.ts'
 import type { Base } from '../gossip/announcements.ts'
-import type { LedgerMembers } from '../members.ts'
 import { decodeAnswer } from './outcome-deltas.ts'
 import { PROPOSE_TIMEOUT_MS, QUEUE_TIMEOUT_MS } from './proposal-server.ts'
 
@@ -45,16 +44,14 @@ export interface Forwarded {
  */
 export type Forward = (value: LedgerValue, action: LedgerAction | null, signal: AbortSignal) => Promise<Forwarded>
 
-export function createForwarder(init: {
-  readonly network: Pick<Network, 'self' | 'request'>
-  readonly members: Pick<LedgerMembers, 'isAlive' | 'isDown' | 'isOldRelease' | 'addresses'>
+interface ForwarderInit {
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
   /** Returns the group's newest gossiped ledger value, so that the voter can answer with a delta against it. */
-  readonly baseOf?: (group: string) => Base | undefined
-  readonly known?: (group: string) => LedgerValue | undefined
-  readonly now: () => Millis
-}): Forward {
-  const { network, members, now } = init
+  readonly baseOf: (group: string) => Base | undefined
+  readonly known: (group: string) => LedgerValue | undefined
+}
+
+export function createForwarder({ network, members, now }: LedgerContext, init: ForwarderInit): Forward {
   const skippedAt = new Map<NodeId, Millis>()
   const isPreferred = (voter: NodeId): boolean =>
     members.isAlive(voter) && now() - (skippedAt.get(voter) ?? Number.NEGATIVE_INFINITY) > SKIP_VOTER_MS
@@ -64,7 +61,7 @@ export function createForwarder(init: {
    */
   function candidates({ group, voters }: LedgerValue, action: LedgerAction | null): NodeId[] {
     const own = voters.indexOf(network.self)
-    const joinsBatch = action !== null && isRoutine(action) && capabilitiesOfLedger(init.known?.(group)).batches
+    const joinsBatch = action !== null && isRoutine(action) && capabilitiesOfLedger(init.known(group)).batches
     // One voter judges the times of all jobs, so that two clocks that disagree do not both start them.
     if (own >= 0 && !joinsBatch && action?.type !== 'claim' && !isForwardableToAll(action)) return []
     const able = (own < 0 ? voters : voters.slice(0, own)).filter(
@@ -76,7 +73,7 @@ export function createForwarder(init: {
 
   /** Sends a proposal to one voter. Rejects if the voter does not answer in time or is no longer alive. */
   async function ask(voter: NodeId, { group, action }: Proposal, signal: AbortSignal): Promise<ProposerOutcome> {
-    const base = init.baseOf?.(group)
+    const base = init.baseOf(group)
     const gone = new AbortController()
     const watch = setInterval(() => {
       if (!members.isAlive(voter)) gone.abort()

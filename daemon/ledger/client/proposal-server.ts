@@ -6,12 +6,12 @@ import {
   isNewer,
   type LedgerAction,
   type LedgerValue,
-  type PlanLookup,
   type Proposal,
   type ProposerOutcome,
   UNHEALTHY,
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import type { LedgerContext } from '../context.ts'
 import type { CheckAsker } from '../voter/askers.ts'
 
 /** How long a forwarded proposal may wait in the queue before the voter replies that it is busy. */
@@ -38,14 +38,11 @@ export type ProposeFor = (from: NodeId, proposal: Proposal, signal: AbortSignal)
 export interface ProposalServerInit {
   /** Returns the voters in this node's stored state for the group, or else the last known voters. */
   readonly votersOf: (group: string) => Promise<readonly NodeId[]>
-  readonly self: NodeId
   readonly checkAsker: CheckAsker
   /** Proposes or reads from this node, without forwarding. */
   readonly run: (proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
   /** Returns the newest ledger value that this node knows, including the results of its own proposals. */
   readonly cached: (group: string) => LedgerValue | undefined
-  readonly plans: PlanLookup
-  readonly now: () => Millis
 }
 
 /**
@@ -57,8 +54,7 @@ export function withVoterTime(action: LedgerAction, now: Millis, toleranceMs: nu
   return Math.abs(action.now - now) > toleranceMs ? { ...action, now } : action
 }
 
-export function createProposalServer(init: ProposalServerInit): ProposeFor {
-  const { now } = init
+export function createProposalServer({ network, plans, now }: LedgerContext, init: ProposalServerInit): ProposeFor {
   const oneByOne = pLimit(1)
   const inBatches = pLimit(MAX_QUEUED)
   const waiting = new Map<NodeId, number>()
@@ -73,7 +69,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
 
   async function propose(proposal: Proposal, since: Millis, signal: AbortSignal): Promise<ProposerOutcome> {
     const { group, action } = proposal
-    const rejection = action === null ? undefined : fastReject(lastCommitted(group), action, init.plans, now())
+    const rejection = action === null ? undefined : fastReject(lastCommitted(group), action, plans.get, now())
     if (rejection !== undefined) return rejection
     if (now() - since > QUEUE_TIMEOUT_MS) return BUSY
     const began = now()
@@ -89,7 +85,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
     const { group, action } = proposal
     const since = now()
     const voters = await init.votersOf(group)
-    if (!voters.includes(init.self))
+    if (!voters.includes(network.self))
       throw new FleetError(
         'refused',
         `cannot handle the forwarded ledger request: this daemon is not a voter of group ${group}`,

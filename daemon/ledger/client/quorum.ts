@@ -1,9 +1,7 @@
-import type { Logger } from 'pino'
-import type { Millis, NodeId, Random } from '../../../protocol/index.ts'
+import type { NodeId } from '../../../protocol/index.ts'
 import {
   capabilitiesOfLedger,
   createLedgerClient,
-  type GroupRules,
   isNewer,
   type LedgerAction,
   type LedgerClient,
@@ -16,13 +14,13 @@ import {
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { unlessAborted, withDeadline } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
+import type { LedgerContext } from '../context.ts'
 import type { GroupView } from '../group-view.ts'
-import type { Plans } from '../plans/plans.ts'
 import { surveyVoters, type VoterSurvey } from '../reconfiguration/survey.ts'
 import type { OwnVoter } from '../voter/own-voter.ts'
 import type { Forward } from './forwarder.ts'
 import type { LedgerStats } from './stats.ts'
-import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
+import { askRemoteVoter, requireKnownEra } from './voter-rpc.ts'
 
 /** The maximum number of times that a proposal is retried because the voters have changed. */
 const MAX_MOVES = 3
@@ -38,16 +36,11 @@ const HEDGE_MS = 2_000
  */
 const HOLDER_HEDGE_MS = { perPermit: 500, most: 15_000 }
 
-export interface QuorumDeps extends Peers {
-  readonly plans: Pick<Plans, 'get'>
-  readonly rules?: GroupRules
+export interface QuorumDeps extends LedgerContext {
   readonly forward: Forward
   readonly stats: LedgerStats
   /** Whether this node may propose directly to these voters, instead of forwarding. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
-  readonly now: () => Millis
-  readonly random: Random
-  readonly log: Logger
 }
 
 /** Sends requests to the last known voters of one group, which may include this node. */
@@ -139,12 +132,12 @@ export class Quorum {
   }
 
   #ownClient(): LedgerClient {
-    const { network, plans, mayWrite, stats, random, now } = this.#deps
+    const { network, plans, rules, mayWrite, stats, random, now } = this.#deps
     this.#client ??= createLedgerClient({
       self: network.self,
       epoch: this.#view.epoch(),
       plan: plans.get,
-      rules: this.#deps.rules,
+      rules,
       known: () => this.#view.value,
       send: this.#ask.bind(this),
       onRound: type => stats.rounds.set(type, (stats.rounds.get(type) ?? 0) + 1),

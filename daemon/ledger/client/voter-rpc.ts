@@ -1,21 +1,15 @@
 import { FleetError, type NodeId } from '../../../protocol/index.ts'
 import { decodeReply, encodeRequest, type VoterReply, type VoterRequest } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { Network } from '../../network/index.ts'
+import type { LedgerContext } from '../context.ts'
 import type { GroupView } from '../group-view.ts'
 import { abstentionInText } from '../legacy/abstention-texts.ts'
-import type { LedgerMembers } from '../members.ts'
 
 export const VOTER_SERVICE = 'ledger'
 const REQUEST_TIMEOUT_MS = 2_000
 
-export interface Peers {
-  readonly network: Network
-  readonly members: LedgerMembers
-}
-
 export async function askRemoteVoter(
-  { network, members }: Peers,
+  { network, members }: LedgerContext,
   to: NodeId,
   request: VoterRequest,
   signal: AbortSignal,

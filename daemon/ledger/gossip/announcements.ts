@@ -40,10 +40,6 @@ const MAX_KEPT = 6
 const MAX_UNRESOLVED = 16
 const NOTHING = new Uint8Array()
 
-export interface AnnouncementsDeps {
-  readonly network: Pick<Network, 'request'>
-}
-
 /** A signed value against which later ones can be delta-encoded. `id` is `baseIdOf(bytes)`. */
 export interface Base {
   readonly id: Uint8Array
@@ -83,7 +79,7 @@ export function serveAnnouncements(network: Network, of: (group: string) => Anno
 /** Caches a group's recent signed values, and converts them to and from announcements. */
 export class Announcements {
   readonly #group: string
-  readonly #deps: AnnouncementsDeps
+  readonly #network: Network
   readonly #kept = new Map<string, Entry>()
   /**
    * The highest epoch and version among the voter-signed ledger values evicted from the cache. Gossip about a value
@@ -92,9 +88,9 @@ export class Announcements {
   #floor: Position = { epoch: 0, version: 0 }
   readonly #unresolved = { voters: 0, others: 0 }
 
-  constructor(group: string, deps: AnnouncementsDeps) {
+  constructor(group: string, network: Network) {
     this.#group = group
-    this.#deps = deps
+    this.#network = network
   }
 
   /**
@@ -177,7 +173,7 @@ export class Announcements {
       const delta =
         given !== null && base !== undefined
           ? given
-          : await FETCH.call(this.#deps.network, from, request, timeLimit(REQUEST_TIMEOUT_MS))
+          : await FETCH.call(this.#network, from, request, timeLimit(REQUEST_TIMEOUT_MS))
       const bytes = applyDelta(base ?? NOTHING, delta, SIGNED_VALUE.maxBytes)
       if (Buffer.compare(baseIdOf(bytes), id) !== 0) return undefined
       return { bytes, delta: base === undefined ? (given ?? undefined) : delta }

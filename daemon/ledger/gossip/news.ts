@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { fields, LIMITS, type NodeId, type Random } from '../../../protocol/index.ts'
+import { fields, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import {
   type Claim,
   credibleClaim,
@@ -12,8 +12,9 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { BYTES, defineRpc, message } from '../../network/rpc/define.ts'
 import { alreadyRecoveredError } from '../client/refusal-error.ts'
+import type { LedgerContext } from '../context.ts'
 import type { GroupView } from '../group-view.ts'
-import { openSignedValue, type SignedValue, type SignerDeps, signValue } from './signed-values.ts'
+import { openSignedValue, type SignedValue, signValue } from './signed-values.ts'
 
 /**
  * The RPC that asks a peer for a newer ledger value. The request holds a group and the epoch and version that the
@@ -29,12 +30,6 @@ const DISCOVERY_TIMEOUT_MS = 2_000
 /** How many neighbours are asked at once. */
 const FANOUT = 5
 const NO_POSITION: Position = { epoch: 0, version: 0 }
-
-export interface NewsDeps extends SignerDeps {
-  /** Whether this node knew other members before it started. */
-  readonly hasHadPeers: () => Promise<boolean>
-  readonly random: Random
-}
 
 interface Witnessed {
   readonly position: Position
@@ -58,12 +53,12 @@ const claimsOf = (peer: NodeId, { value, signer }: SignedValue): Claim[] =>
 /** Exchanges a group's ledger values with peers, without a quorum. A value is trusted only with a voter's signature. */
 export class GroupNews {
   readonly #view: GroupView
-  readonly #deps: NewsDeps
+  readonly #context: LedgerContext
   #kept: SignedValue | undefined
 
-  constructor(view: GroupView, deps: NewsDeps) {
+  constructor(view: GroupView, context: LedgerContext) {
     this.#view = view
-    this.#deps = deps
+    this.#context = context
   }
 
   /** Caches the newest voter-signed ledger value, so that it can be relayed with the voter's signature. */
@@ -78,15 +73,15 @@ export class GroupNews {
     const value = this.#view.newest('verified')
     if (value === undefined || !isNewer(value, position)) return undefined
     const kept = this.#kept
-    const canRelay = kept !== undefined && !isNewer(value, kept.value) && this.#deps.members.isMember(kept.signer)
-    return (canRelay ? kept : signValue(this.#deps, value)).bytes
+    const canRelay = kept !== undefined && !isNewer(value, kept.value) && this.#context.members.isMember(kept.signer)
+    return (canRelay ? kept : signValue(this.#context, value)).bytes
   }
 
   /** Asks one neighbour for a ledger value that is newer than `known`. */
   async askNeighbour(
     known: Position,
     signal: AbortSignal,
-    peer: NodeId | undefined = this.#deps.random.pick(this.#deps.members.neighbours()),
+    peer: NodeId | undefined = this.#context.random.pick(this.#context.members.neighbours()),
   ): Promise<SignedValue | undefined> {
     return peer === undefined ? undefined : this.#ask(peer, known, signal)
   }
@@ -96,7 +91,7 @@ export class GroupNews {
    * members too. `onFound` is called for each newer epoch.
    */
   async discover(outer: AbortSignal, options?: { widely: boolean; onFound(): void }): Promise<void> {
-    const { network, members } = this.#deps
+    const { network, members } = this.#context
     const view = this.#view
     const signal = timeLimit(DISCOVERY_TIMEOUT_MS, outer)
     const known = view.value ?? NO_POSITION
@@ -133,7 +128,7 @@ export class GroupNews {
    * this node lacks.
    */
   async gather(signal: AbortSignal): Promise<LedgerValue | undefined> {
-    const { members } = this.#deps
+    const { members } = this.#context
     const view = this.#view
     const known = view.newest()
     const answers = await Promise.all(
@@ -151,7 +146,7 @@ export class GroupNews {
 
   /** Finds the newest value that this node or a neighbour can prove was committed, to detect stale voter state. */
   async witness({ first, value }: VoterState, signal: AbortSignal): Promise<Witnessed> {
-    const { members, hasHadPeers } = this.#deps
+    const { members, dataDir } = this.#context
     const asked = this.#sample(members.neighbours())
     const answers = await Promise.allSettled(asked.map(peer => this.#ask(peer, value, signal)))
     const proven = answers.flatMap(answer =>
@@ -160,6 +155,7 @@ export class GroupNews {
         : [],
     )
     const all: Position[] = [...proven, this.#view.newest() ?? NO_POSITION]
+    const hasHadPeers = async (): Promise<boolean> => (await dataDir.peers.load().catch(() => [])).length > 0
     return {
       position: all.reduce((a, b) => (isNewer(b, a) ? b : a)),
       isComplete: answers.some(({ status }) => status === 'fulfilled') || !(await hasHadPeers()),
@@ -167,15 +163,15 @@ export class GroupNews {
   }
 
   #sample(nodes: readonly NodeId[]): NodeId[] {
-    return this.#deps.random.shuffle(nodes).slice(0, FANOUT)
+    return this.#context.random.shuffle(nodes).slice(0, FANOUT)
   }
 
   async #ask(peer: NodeId, known: Position, signal: AbortSignal): Promise<SignedValue | undefined> {
-    const { network, members } = this.#deps
+    const { network, members } = this.#context
     const { group } = this.#view
     const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
     const answer = await NEWS.call(network, peer, [group, known.epoch, known.version], limit, members.addresses(peer))
-    const signed = answer.byteLength > 0 ? openSignedValue(this.#deps, answer) : 'ignore'
+    const signed = answer.byteLength > 0 ? openSignedValue(this.#context, answer) : 'ignore'
     return typeof signed === 'string' || signed.value.group !== group ? undefined : signed
   }
 }

@@ -3,13 +3,12 @@ import { capabilitiesOfLedger, gossipDelayMs, isNewer, type LedgerValue, spacing
 import { whenNotBusy } from '../../base/round-budget.ts'
 import { encodeDeltaMessage } from '../../network/gossip/deltas-topic.ts'
 import type { LedgerStats } from '../client/stats.ts'
+import type { LedgerContext } from '../context.ts'
 import type { Announcements } from './announcements.ts'
 import type { GroupNews } from './news.ts'
-import { type SignerDeps, signValue } from './signed-values.ts'
+import { signValue } from './signed-values.ts'
 
-export interface ValuePublisherDeps extends SignerDeps {
-  /** Whether every member understands a ledger value that is gossiped as a delta against an earlier value. */
-  readonly takesDeltas: () => boolean
+export interface ValuePublisherDeps extends LedgerContext {
   readonly stats: LedgerStats
 }
 
@@ -80,7 +79,7 @@ export class ValuePublisher {
 
   /** Gossips the ledger value whose publication was delayed, if there is one. */
   flush(): void {
-    const { network, trust, stats, takesDeltas } = this.#deps
+    const { network, trust, members, stats } = this.#deps
     const value = this.#pending?.value
     clearTimeout(this.#timer)
     if (value === undefined) return
@@ -88,7 +87,7 @@ export class ValuePublisher {
     this.#last = { value, at: performance.now() }
     const signed = signValue(this.#deps, value)
     this.#news.keep(signed)
-    const isWhole = !takesDeltas()
+    const isWhole = !members.takeDeltas()
     const message = isWhole
       ? signed.bytes
       : encodeDeltaMessage('notice', trust.sign(ANNOUNCEMENT, this.#announcements.add(signed)).bytes)

@@ -1,7 +1,6 @@
 import {
   ANNOUNCEMENT,
   type Announcement,
-  type Millis,
   NeedsUpgradeError,
   type NodeId,
   nodeIdOf,
@@ -11,9 +10,8 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 import { decodeValue, encodeValue, type LedgerValue } from '../../../rollout/index.ts'
-import type { Trust } from '../../cluster/trust/index.ts'
 import type { GossipVerdict } from '../../network/index.ts'
-import type { Peers } from '../client/voter-rpc.ts'
+import type { LedgerContext } from '../context.ts'
 
 /** A ledger value that a member has signed as committed. */
 export interface SignedValue {
@@ -22,12 +20,7 @@ export interface SignedValue {
   readonly bytes: Uint8Array
 }
 
-export interface SignerDeps extends Peers {
-  readonly trust: Trust
-  readonly now: () => Millis
-}
-
-export function signValue({ trust, network }: SignerDeps, value: LedgerValue): SignedValue {
+export function signValue({ trust, network }: LedgerContext, value: LedgerValue): SignedValue {
   const { group, epoch, version } = value
   const { bytes } = trust.sign(SIGNED_VALUE, { group, epoch, version, value: encodeValue(value) })
   return { value, signer: network.self, bytes }
@@ -37,7 +30,7 @@ export function signValue({ trust, network }: SignerDeps, value: LedgerValue): S
  * Verifies and decodes a signed ledger value from a peer. If it is unusable, returns `ignore`, or `reject` to penalize
  * the sender.
  */
-export function openSignedValue({ trust, members }: SignerDeps, message: Uint8Array): SignedValue | GossipVerdict {
+export function openSignedValue({ trust, members }: LedgerContext, message: Uint8Array): SignedValue | GossipVerdict {
   let statement: Statement<SignedValueBody>
   let value: LedgerValue
   try {
@@ -75,7 +68,7 @@ export interface SignedAnnouncement {
  * verdict `ignore` or `reject` instead.
  */
 export function openAnnouncement(
-  { trust, members }: SignerDeps,
+  { trust, members }: LedgerContext,
   message: Uint8Array,
 ): SignedAnnouncement | GossipVerdict {
   try {

@@ -1,4 +1,4 @@
-import { type Digest, type FleetId, type NodeId, open, PLAN, toFleetError } from '../../../protocol/index.ts'
+import { type Digest, open, PLAN, toFleetError } from '../../../protocol/index.ts'
 import {
   applyLocally,
   decodeLocal,
@@ -12,6 +12,7 @@ import {
   withLocalLedger,
 } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 
 /**
  * Stores this node's local ledgers, per group. A group's ledgers are kept after the node leaves that group, so that
@@ -27,28 +28,19 @@ export interface LocalLedgerStore {
   setDismissed(plans: readonly Digest[]): Promise<void>
 }
 
-export function createLocalLedgerStore(init: {
-  readonly node: NodeId
-  readonly group: () => string
-  readonly fleet: () => FleetId
-  readonly store: {
-    load(group: string): Promise<Uint8Array | undefined>
-    save(group: string, ledger: Uint8Array): Promise<void>
-  }
-  readonly onChange: () => void
-}): LocalLedgerStore {
-  const { node, store } = init
+export function createLocalLedgerStore(context: NodeContext, onChange: () => void): LocalLedgerStore {
+  const { dataDir, network, trust, labels } = context
   const loaded = new Map<string, LocalState>()
   const enqueue = createSerialQueue()
 
   const load = async (): Promise<LocalState> => {
-    const group = init.group()
+    const group = labels().group
     let state = loaded.get(group)
     if (state === undefined) {
-      const bytes = await store.load(group)
+      const bytes = await dataDir.local.load(group)
       // Do not recheck a stored plan's signers: they were authorized at acceptance, and may have been removed since.
-      state =
-        bytes === undefined ? emptyLocalState(group, node) : decodeLocal(bytes, plan => open(PLAN, init.fleet(), plan))
+      const openPlan = (plan: Uint8Array) => open(PLAN, trust.demand().fleet, plan)
+      state = bytes === undefined ? emptyLocalState(group, network.self) : decodeLocal(bytes, openPlan)
       loaded.set(group, state)
     }
     return state
@@ -56,27 +48,27 @@ export function createLocalLedgerStore(init: {
 
   const save = async (state: LocalState): Promise<void> => {
     const { group } = state.initial.value
-    await store.save(group, encodeLocal(state))
+    await dataDir.local.save(group, encodeLocal(state))
     loaded.set(group, state)
   }
 
   const write = async (layer: string, action: LedgerAction): Promise<ProposerOutcome> => {
     const state = await load()
     const before = localLedgerOf(state, layer)
-    const result = applyLocally(before, action, node)
+    const result = applyLocally(before, action, network.self)
     if (isRefusal(result)) return { type: 'refused', refusal: result, value: before.value }
     try {
       await save(withLocalLedger(state, result))
     } catch (error) {
       return { type: 'no-quorum', reason: `failed to write this node's local ledger: ${toFleetError(error).message}` }
     }
-    init.onChange()
+    onChange()
     return { type: 'committed', value: result.value }
   }
 
   return {
     load,
-    known: () => loaded.get(init.group()),
+    known: () => loaded.get(labels().group),
     propose: (layer, action) => enqueue(() => write(layer, action)),
     setDismissed: dismissed => enqueue(async () => save({ ...(await load()), dismissed })),
   }

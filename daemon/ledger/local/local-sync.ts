@@ -16,10 +16,8 @@ import {
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
+import type { LedgerContext } from '../context.ts'
 import type { GroupLedgers } from '../group-ledgers.ts'
-import type { Plans } from '../plans/plans.ts'
-import type { PlanValidator } from '../plans/validator.ts'
 import type { LocalLedgerStore } from './local-ledger.ts'
 
 /** How long to wait for the voters before continuing without them. */
@@ -56,24 +54,22 @@ export interface Selectors {
 export interface LocalSyncInit {
   readonly selectors: Selectors
   readonly groups: Pick<GroupLedgers, 'known' | 'propose' | 'read'>
-  readonly plans: Plans
-  readonly validator: Pick<PlanValidator, 'checkStart'>
   /** Whether the layer holds a permit. If so, its current update must finish before its next local plan starts. */
   readonly holdsPermit: (layer: string) => boolean
 }
 
 /** Returns the properties of this host that decide whether a local plan targets it. */
 export function hostOf(
-  { network, labels }: NodeContext,
+  { network, labels }: LedgerContext,
   { labelsOf }: Selectors,
 ): Pick<LocalView, 'node' | 'isIntermittent' | 'matches'> {
   const { matches } = labelsOf({ name: '', tags: labels().tags })
   return { node: network.self, isIntermittent: labels().class === 'intermittent', matches }
 }
 
-export function createLocalSync(context: NodeContext, own: LocalLedgerStore, init: LocalSyncInit): LocalSync {
-  const { latest, random, log } = context
-  const { groups, plans, selectors } = init
+export function createLocalSync(context: LedgerContext, own: LocalLedgerStore, init: LocalSyncInit): LocalSync {
+  const { plans, validator, latest, random, log } = context
+  const { groups, selectors } = init
   const ownGroup = (): string => context.labels().group
   const stopping = new AbortController()
   const refused = new Set<Digest>()
@@ -121,7 +117,7 @@ export function createLocalSync(context: NodeContext, own: LocalLedgerStore, ini
   const performStep = async (step: ReconcileStep): Promise<boolean> => {
     switch (step.type) {
       case 'begin': {
-        const refusal = init.validator.checkStart(step.plan)
+        const refusal = validator.checkStart(step.plan)
         const answer = refusal === undefined ? await begin(step.plan) : undefined
         if (answer?.type === 'committed') return true
         const reason = refusal?.reason ?? (answer?.type === 'refused' ? answer.refusal.reason : answer?.reason)

@@ -15,7 +15,7 @@ import {
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createListeners } from '../../base/listeners.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
+import type { LedgerContext } from '../context.ts'
 import { createLocalLedgerStore } from './local-ledger.ts'
 import { createLocalSync, hostOf, type LocalSync, type LocalSyncInit } from './local-sync.ts'
 
@@ -55,25 +55,19 @@ export interface HostLedger extends LocalSync {
   subscribe(listener: () => void): void
 }
 
-export function createHostLedger(context: NodeContext, init: LocalSyncInit): HostLedger {
-  const { groups, plans } = init
+export function createHostLedger(context: LedgerContext, init: LocalSyncInit): HostLedger {
+  const { groups } = init
   const node = context.network.self
   const ownGroup = (): string => context.labels().group
   const changes = createListeners()
-  const own = createLocalLedgerStore({
-    node,
-    group: ownGroup,
-    store: context.dataDir.local,
-    fleet: () => context.trust.demand().fleet,
-    onChange: changes.emit,
-  })
+  const own = createLocalLedgerStore(context, changes.emit)
   const sync = createLocalSync(context, own, init)
 
   const view = (): LocalView => ({
     ...hostOf(context, init.selectors),
     state: own.known() ?? emptyLocalState(ownGroup(), node),
     group: groups.known(ownGroup()),
-    plans: plans.of(ownGroup()),
+    plans: context.plans.of(ownGroup()),
   })
   const keyOf = (layer: string | undefined): string | undefined => layer && localKeyOf(view(), layer)
 

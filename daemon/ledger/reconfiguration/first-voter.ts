@@ -10,10 +10,9 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
 import { defineRpc, message, NIL, type Rpc } from '../../network/rpc/define.ts'
-import type { LedgerMembers } from '../members.ts'
-import { type HandoverStore, handoversSchema } from './handover-store.ts'
+import type { LedgerContext } from '../context.ts'
+import { handoversSchema } from './handover-store.ts'
 
 /**
  * The RPC that sends a peer the chain of handovers from a given position on. It returns the length of the peer's chain.
@@ -48,22 +47,14 @@ const REQUEST_TIMEOUT_MS = 3_000
 const STEP_TIMEOUT_MS = 10_000
 const RETRY_MS = 200
 
-type Node = Pick<NodeContext, 'network' | 'directory' | 'trust' | 'random' | 'now' | 'log'>
-
-export interface FirstVoterRoleInit {
-  readonly handovers: HandoverStore
-  readonly members: Pick<LedgerMembers, 'addresses' | 'neighbours'>
-  /** Lists every group whose ledger this node may have created. */
-  readonly begun: () => Promise<readonly string[]>
-}
-
 /**
  * The first voter is the only voter of every ledger that has not begun. When it leaves, it signs a handover of that
  * role to another member, and tells all members.
  */
 export class FirstVoterRole {
-  readonly #node: Node
-  readonly #init: FirstVoterRoleInit
+  readonly #node: LedgerContext
+  /** Lists every group whose ledger this node may have created. */
+  readonly #begun: () => Promise<readonly string[]>
   /** How many handovers this node has sent to each neighbour. */
   #sent = new Map<NodeId, number>()
   #accepted: { readonly from: NodeId; readonly until: number } | undefined
@@ -71,13 +62,13 @@ export class FirstVoterRole {
   /** Since when this node has had a neighbour whose fleetd supports handovers. */
   #linkedSince: Millis | undefined
 
-  constructor(node: Node, init: FirstVoterRoleInit) {
+  constructor(node: LedgerContext, begun: () => Promise<readonly string[]>) {
     this.#node = node
-    this.#init = init
+    this.#begun = begun
     SYNC.serve(node.network, ([position, statements], from) => this.#receive(from, position, statements))
     WITNESS.serve(node.network, position => this.#testify(position))
     OFFER.serve(node.network, async (_request, from) => {
-      if ((await init.handovers.firstVoter()) !== from || this.#isLeaving) return false
+      if ((await node.handovers.firstVoter()) !== from || this.#isLeaving) return false
       this.#accepted = { from, until: node.now() + STEP_TIMEOUT_MS }
       return true
     })
@@ -85,8 +76,7 @@ export class FirstVoterRole {
 
   /** Sends all handovers to the neighbours that may lack some. Never throws. */
   async spread(): Promise<void> {
-    const { directory, now, log } = this.#node
-    const { handovers, members } = this.#init
+    const { directory, handovers, members, now, log } = this.#node
     const peers = members
       .neighbours()
       .flatMap(peer => directory.find(peer) ?? [])
@@ -136,7 +126,7 @@ export class FirstVoterRole {
    * other members confirm it.
    */
   async #receive(sender: NodeId, from: number, statements: readonly Uint8Array[]): Promise<number> {
-    const { handovers } = this.#init
+    const { handovers } = this.#node
     let length = await handovers.add(from, statements)
     while (from <= length && length < from + statements.length) {
       const signer = await handovers.firstVoter()
@@ -150,7 +140,7 @@ export class FirstVoterRole {
 
   async #testify(position: number): Promise<Testimony> {
     const isUpToDate = this.#linkedSince !== undefined && this.#node.now() - this.#linkedSince >= UP_TO_DATE_MS
-    return (await this.#init.handovers.read())[position]?.id ?? (isUpToDate ? null : false)
+    return (await this.#node.handovers.read())[position]?.id ?? (isUpToDate ? null : false)
   }
 
   async #askWitnesses(sender: NodeId, position: number): Promise<Map<NodeId, Digest | null>> {
@@ -164,7 +154,7 @@ export class FirstVoterRole {
           capabilitiesOf(each).readsPerAppLedger,
       )
       .map(({ id }) => id)
-    const nearestFirst = new Set([sender, ...this.#init.members.neighbours(), ...random.shuffle(live)])
+    const nearestFirst = new Set([sender, ...this.#node.members.neighbours(), ...random.shuffle(live)])
     const asked = [...nearestFirst].filter(id => live.includes(id)).slice(0, MAX_WITNESSES)
     const witnesses = new Map<NodeId, Digest | null>()
     await Promise.all(
@@ -181,18 +171,17 @@ export class FirstVoterRole {
 
   async #settledFirstVoter(): Promise<NodeId | undefined> {
     for (; ; await pause(RETRY_MS, new AbortController().signal)) {
-      const holder = await this.#init.handovers.firstVoter()
+      const holder = await this.#node.handovers.firstVoter()
       const accepted = this.#accepted
       if (accepted === undefined || accepted.from !== holder || this.#node.now() >= accepted.until) return holder
     }
   }
 
   async #handOver(successor: NodeId | undefined): Promise<void> {
-    const { handovers, begun } = this.#init
     const candidates = this.#candidates(successor)
     if (candidates.length === 0) return
     const heir = await this.#findHeir(candidates)
-    await handovers.handTo(heir, begun)
+    await this.#node.handovers.handTo(heir, this.#begun)
     this.#node.log.info({ heir }, 'another member has taken over from this node as the initial voter for new groups')
     await Promise.all([this.#tell(heir), this.spread()])
   }
@@ -232,7 +221,7 @@ export class FirstVoterRole {
   }
 
   async #sync(peer: NodeId): Promise<void> {
-    const chain = await this.#init.handovers.read()
+    const chain = await this.#node.handovers.read()
     const from = await this.#ask(peer, SYNC, [0, []])
     if (from >= chain.length) return
     const length = await this.#ask(peer, SYNC, [from, chain.slice(from).map(({ bytes }) => bytes)])
@@ -244,6 +233,6 @@ export class FirstVoterRole {
   }
 
   #ask<Q, A>(peer: NodeId, rpc: Rpc<Q, A>, request: Q, timeoutMs: number = REQUEST_TIMEOUT_MS): Promise<A> {
-    return rpc.call(this.#node.network, peer, request, timeLimit(timeoutMs), this.#init.members.addresses(peer))
+    return rpc.call(this.#node.network, peer, request, timeLimit(timeoutMs), this.#node.members.addresses(peer))
   }
 }

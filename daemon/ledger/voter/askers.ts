@@ -8,9 +8,8 @@ import {
   rostersOf,
 } from '../../../rollout/index.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
+import type { LedgerContext } from '../context.ts'
 import { mayOmitSignature } from '../legacy/unsigned-orders.ts'
-import type { Plans } from '../plans/plans.ts'
 
 /**
  * Returns this voter's reason for refusing to propose a member's action, or undefined if the action is allowed. `read`
@@ -23,10 +22,7 @@ export type CheckAsker = (
   read: () => Promise<LedgerValue | null>,
 ) => Promise<string | undefined>
 
-export function createAskerCheck(
-  { trust, directory, log }: Pick<NodeContext, 'trust' | 'directory' | 'log'>,
-  plans: Pick<Plans, 'get'>,
-): CheckAsker {
+export function createAskerCheck({ trust, directory, plans, log }: LedgerContext): CheckAsker {
   function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
     const roster = (): Plan['roster'] => (value === null ? [] : rostersOf(value, plans.get))
     return {

@@ -1,4 +1,3 @@
-import type { Logger } from 'pino'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
   catchUp,
@@ -11,10 +10,10 @@ import {
   type VoterState,
 } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
-import { abstentionError, askRemoteVoter, type Peers, requireKnownEra } from '../client/voter-rpc.ts'
+import { abstentionError, askRemoteVoter, requireKnownEra } from '../client/voter-rpc.ts'
+import type { LedgerContext } from '../context.ts'
 import type { GroupNews } from '../gossip/news.ts'
 import type { GroupView } from '../group-view.ts'
-import type { HandoverStore } from '../reconfiguration/handover-store.ts'
 import type { CheckedVoterStore } from './store.ts'
 
 const PEEK_TIMEOUT_MS = 1_000
@@ -25,13 +24,11 @@ const PEEK_TIMEOUT_MS = 1_000
 const PATIENCE_MS = 4_000
 const RETRY_MS = 200
 
-export interface OwnVoterDeps extends Peers {
+export interface OwnVoterDeps extends LedgerContext {
   readonly voter: Voter
-  readonly handovers: Pick<HandoverStore, 'read' | 'inherited'>
   readonly store: Pick<CheckedVoterStore, 'lostUpTo'>
   /** When the daemon started, by `performance.now()`. */
   readonly startedAt: number
-  readonly log: Logger
 }
 
 /** This node's voter for one group. The voter must catch up (rollout/ledger/paxos/catch-up.ts) before voting in an epoch. */

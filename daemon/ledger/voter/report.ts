@@ -4,6 +4,7 @@ import { majorityOf } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { LedgerTable } from '../group-ledgers.ts'
+import type { HostLedger } from '../local/local.ts'
 import {
   decidingVoters,
   hasMajorityWithDisks,
@@ -32,15 +33,13 @@ export interface VoterQuery {
 /** Asks each voter whether it can vote. */
 export type VoterReport = (query: VoterQuery, signal: AbortSignal) => Promise<GroupVoters[]>
 
-interface VoterReportInit {
-  readonly groups: Pick<LedgerTable, 'of'>
-  readonly recoveries: Pick<Recoveries, 'orphaned'>
-  readonly isLocal: () => boolean
-}
-
-export function createVoterReport(context: NodeContext, init: VoterReportInit): VoterReport {
+export function createVoterReport(
+  context: NodeContext,
+  groups: LedgerTable,
+  recoveries: Recoveries,
+  host: HostLedger,
+): VoterReport {
   const { directory, trust, labels } = context
-  const { recoveries, isLocal } = init
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
   /**
@@ -49,7 +48,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
    */
   async function isDeviceAlone(group: string, signal: AbortSignal): Promise<boolean> {
     if (labels().class !== 'intermittent') return false
-    const { quorum } = init.groups.of(group)
+    const { quorum } = groups.of(group)
     const steady = (directory.members()?.links() ?? []).filter(peer => directory.find(peer)?.class !== 'intermittent')
     return Promise.any(steady.map(peer => quorum.probe(peer, timeLimit(STEP_TIMEOUT_MS, signal)))).then(
       () => false,
@@ -72,7 +71,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     voters.filter(node => !trust.demand().revoked.has(node)).length < majorityOf(voters.length)
 
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
-    const ledger = init.groups.of(group)
+    const ledger = groups.of(group)
     const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
     const known = ledger.view.newest()
@@ -105,7 +104,7 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
         epoch: survey.newest.epoch,
         voters: decidingVoters(survey).map(node => ({ node, name: nameOf(node), problem: problemOf(node) })),
         recover: hasMajority || isCutOff ? null : ['fleetctl ledger recover', group, ...lost.sort(), reason].join(' '),
-        local: group === labels().group && isLocal(),
+        local: group === labels().group && host.local().size > 0,
         ...(isCutOff ? { cutOff: true } : {}),
         ...(isOffline ? { offline: true } : {}),
         ...(mayBeSlow ? { mayBeSlow } : {}),
@@ -120,10 +119,10 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
   return async ({ group, onlyLost }, signal) => {
     const authority = trust.demand()
     const present = directory.all().flatMap(member => (member.status === 'left' ? [] : [member.group]))
-    const groups = [...new Set(group === undefined ? present : [group])]
+    const names = [...new Set(group === undefined ? present : [group])]
       .filter(name => genesisVotersOf(authority, name) !== undefined)
       .sort()
     const limit = pLimit(MAX_CONCURRENT_GROUPS)
-    return (await Promise.all(groups.map(name => limit(reportOn, name, onlyLost, signal)))).flat()
+    return (await Promise.all(names.map(name => limit(reportOn, name, onlyLost, signal)))).flat()
   }
 }

@@ -1,7 +1,5 @@
-import type { Logger } from 'pino'
 import {
   FleetError,
-  type Millis,
   type NodeId,
   openSentPlan,
   type Plan,
@@ -18,19 +16,14 @@ import {
 } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { inTurn, nextTurn } from '../../base/turns.ts'
-import type { FleetClock } from '../../cluster/fleet-clock.ts'
-import type { Trust } from '../../cluster/trust/index.ts'
-import type { Network } from '../../network/index.ts'
 import { PROPOSE_SERVICE } from '../client/forwarder.ts'
 import { encodeAnswer } from '../client/outcome-deltas.ts'
 import { createProposalServer, withVoterTime } from '../client/proposal-server.ts'
 import { VOTER_SERVICE } from '../client/voter-rpc.ts'
+import type { LedgerContext } from '../context.ts'
 import type { LedgerTable } from '../group-ledgers.ts'
 import { needsMemberProposers, proxyAccept } from '../legacy/member-proposers.ts'
-import type { LedgerMembers } from '../members.ts'
-import type { Plans } from '../plans/plans.ts'
-import type { PlanValidator } from '../plans/validator.ts'
-import type { CheckAsker } from './askers.ts'
+import { createAskerCheck } from './askers.ts'
 
 /**
  * The time limit for verifying a peer's report that the ledger has a new epoch (voter configuration). On a timeout, the
@@ -43,33 +36,18 @@ const VERIFY_TIMEOUT_MS = 5_000
  */
 const LARGE_ANSWER_BYTES = 16 * 1024
 
-export interface VoterServerInit {
-  readonly network: Pick<Network, 'self' | 'serve'>
-  readonly trust: Trust
-  readonly members: Pick<LedgerMembers, 'isGroup' | 'isOldRelease'>
-  readonly plans: Pick<Plans, 'get'>
-  readonly validator: Pick<PlanValidator, 'auditForged'>
-  readonly checkAsker: CheckAsker
-  readonly now: () => Millis
-  readonly fleetClock: FleetClock
-  readonly log: Logger
-}
-
 /** Serves peers' requests to this node as a voter, subject to the authorization in rollout/ledger/reducer/authorize.ts. */
-export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
-  const { network, trust, members, plans, validator, checkAsker, now, fleetClock, log } = init
+export function serveVoter(context: LedgerContext, groups: LedgerTable): void {
+  const { network, trust, members, validator, fleetClock, log } = context
   const verifying = new Map<string, Promise<unknown>>()
-  const proposeFor = createProposalServer({
-    self: network.self,
-    now,
-    checkAsker,
+  const proposeFor = createProposalServer(context, {
+    checkAsker: createAskerCheck(context),
     async votersOf(group) {
       const { voter, view } = groups.of(group)
       return (await voter.recall())?.first.voters ?? view.lastVoters().voters
     },
     run: ({ group, action }, signal) => groups.of(group).runForwarded(action, signal),
     cached: groups.known,
-    plans: plans.get,
   })
 
   /** Verifies a plan that a peer proposes. A plan that has already started is not checked against later policies. */

@@ -1,8 +1,7 @@
-import { createLedgerTable, type LedgerTableInit } from '../../../daemon/ledger/group-ledgers.ts'
+import { createLedgerTable } from '../../../daemon/ledger/group-ledgers.ts'
 import { createPlans } from '../../../daemon/ledger/index.ts'
 import { HandoverStore } from '../../../daemon/ledger/reconfiguration/handover-store.ts'
-import { createAskerCheck } from '../../../daemon/ledger/voter/askers.ts'
-import { serveVoter, type VoterServerInit } from '../../../daemon/ledger/voter/server.ts'
+import { serveVoter } from '../../../daemon/ledger/voter/server.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import {
   CERTIFICATE,
@@ -68,7 +67,7 @@ export function ledgerPeers(policy = {}) {
     const readFile = async (name: string) => disk.get(name)
     const writeDurably = async (name: string, bytes: Uint8Array) => void disk.set(name, bytes)
     const handovers = new HandoverStore({ readFile, writeDurably, async forbidDowngrade() {} }, trust)
-    const init: LedgerTableInit & VoterServerInit = {
+    const context = {
       ...{ network, trust, plans, handovers, now, latest: now, random: seededRandom(at), log: quiet },
       members: {
         ...{
@@ -81,27 +80,23 @@ export function ledgerPeers(policy = {}) {
         isDown: node => !isUp(node),
         isMember: node => ids.includes(node),
         isOldRelease: node => old.announced.has(node),
+        takeDeltas: () => old.announced.size === 0,
       },
       dataDir: {
         ...{ readFile, writeDurably },
+        peers: { load: async () => [] },
         ledger: {
           load: group => readFile(`ledger/${group}`),
           save: (group, bytes) => writeDurably(`ledger/${group}`, bytes),
           groups: async () => (disk.has('ledger/web') ? ['web'] : []),
         },
       },
-      checkAsker: createAskerCheck(
-        { trust, directory: { find, all: () => ids.map(find) }, log: quiet } as never,
-        plans,
-      ),
+      directory: { find, all: () => ids.map(find) },
       validator: { checkStart: () => undefined, auditForged: () => undefined },
-      fleetClock: { now: () => init.now(), offset: () => 0, confirm: async () => true },
-      hasHadPeers: async () => false,
-      onValue: () => undefined,
-      takesDeltas: () => old.announced.size === 0,
-    }
-    const groups = createLedgerTable(init)
-    serveVoter(groups, init)
+      fleetClock: { now: () => now(), offset: () => 0, confirm: async () => true },
+    } as never
+    const groups = createLedgerTable(context, () => undefined)
+    serveVoter(context, groups)
     const ignore = () => undefined
     await network.start({
       ...{ linkUp: ignore, linkDown: ignore, frame: ignore, heard: ignore, discovered: ignore },

@@ -51,27 +51,26 @@ afterEach(() => Promise.all(peers.map(({ network }) => network.stop())))
 
 async function start(key: (typeof keys)[number]): Promise<Peer> {
   const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })
+  const members = {
+    isAlive: (node: NodeId) => !gone.has(node),
+    isDown: (node: NodeId) => gone.has(node),
+    isOldRelease: (node: NodeId) => oldReleases.has(node),
+    addresses: (node: NodeId) => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
+  }
+  const context = { network, members, plans: { get: () => undefined }, now: () => clock } as never
   let served = 0
   const peer: Peer = {
     served: () => served,
     network,
     proposed: [],
     outcome: async () => ({ type: 'committed', value }),
-    forward: createForwarder({
-      network,
-      members: {
-        isAlive: node => !gone.has(node),
-        isDown: node => gone.has(node),
-        isOldRelease: node => oldReleases.has(node),
-        addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
-      },
+    forward: createForwarder(context, {
       known: () => cached,
+      baseOf: () => undefined,
       mayWrite: voters => voters.includes(network.self),
-      now: () => clock as Millis,
     }),
   }
-  const proposeFor = createProposalServer({
-    self: network.self,
+  const proposeFor = createProposalServer(context, {
     async votersOf(group) {
       served += 1
       return group === 'web' ? VOTERS : []
@@ -82,8 +81,6 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
       return peer.outcome()
     },
     cached: () => cached,
-    planOf: () => undefined,
-    now: () => clock as Millis,
   })
   network.serve('ledger-propose', async (from, body, signal) =>
     encodeOutcome(await proposeFor(from, decodeProposal(body, undefined as never), signal)),

@@ -19,7 +19,7 @@ function nodes() {
         return answer
       },
     }
-    const announcements = new Announcements('web', { network } as never)
+    const announcements = new Announcements('web', network as never)
     serveAnnouncements(network as never, () => announcements)
     return announcements
   })
@@ -80,7 +80,7 @@ test('ignores a ledger announcement if its delta is invalid or the neighbour can
 test("a flood of announcements from non-voters does not evict a voter's announcement", async () => {
   const { write } = nodes()
   const network = { request: () => new Promise(() => {}) }
-  const node = new Announcements('web', { network } as never)
+  const node = new Announcements('web', network as never)
   const [first, second] = [write(0), write(100)]
   const delta = encodeDelta(new Uint8Array(), first.bytes)
   await node.take({ ...first.announcement, delta }, NODES[0]!, true)

@@ -16,7 +16,7 @@ function voter() {
     network: { publish() {} },
     trust: { sign: () => ({ bytes: new Uint8Array() }) },
     stats: {},
-    takesDeltas: () => false,
+    members: { takeDeltas: () => false },
   }
   return { gossiped, publisher: new ValuePublisher(news as never, undefined as never, deps as never) }
 }

@@ -30,7 +30,7 @@ async function fleetOfTwo() {
     const node = { network, directory, trust, random: seededRandom(at), now: () => millis(time), log: quiet }
     const neighbours = () => peers.up.map(({ self }) => self).filter(id => id !== peer.id)
     const members = { addresses: () => [], neighbours }
-    return { ...peer, firstVoterRole: new FirstVoterRole(node as never, { handovers, members, begun: groups.begun }) }
+    return { ...peer, firstVoterRole: new FirstVoterRole({ ...node, handovers, members } as never, groups.begun) }
   }
   async function revoke(member: Member): Promise<void> {
     const { bytes } = sign(REVOCATION, fleet.id, now(), { node: member.id, reason: 'retired' }, [fleet.operator])

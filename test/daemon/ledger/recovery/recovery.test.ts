@@ -89,7 +89,7 @@ async function host(
     dataDir: { peers: { load: async () => knew.map(id => [id, []]) } },
   } as never
   const recoveries = createRecoveries(node, peer.groups, peers.plans)
-  const report = createVoterReport(node, { groups: peer.groups, recoveries, isLocal: () => false })
+  const report = createVoterReport(node, peer.groups, recoveries, { local: () => new Map() } as never)
   return {
     ...{ ...peer, recoveries },
     draft: () => recoveries.draft('web', soon()),

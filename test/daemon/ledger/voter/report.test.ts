@@ -23,8 +23,8 @@ test.each([
     labels: () => ({ class: 'intermittent' }),
     network: { self: 'ship' },
   }
-  const init = { groups: { of: () => ledger }, recoveries: { orphaned: () => [] } }
-  const report = createVoterReport(context as never, init as never)
+  const [groups, recoveries] = [{ of: () => ledger }, { orphaned: () => [] }] as never[]
+  const report = createVoterReport(context as never, groups, recoveries, {} as never)
   const answered = vi.fn()
   void report({ group: 'ships', onlyLost: true }, new AbortController().signal).then(answered)
   await vi.advanceTimersByTimeAsync(tookMs)
