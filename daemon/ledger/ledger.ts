@@ -2,7 +2,6 @@ import { encodeDocument } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { registersOf } from './client/registers.ts'
 import type { LedgerContext } from './context.ts'
 import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
 import { createHostLedger, type HostLedger } from './local/local.ts'
@@ -45,7 +44,7 @@ export function createLedger(
   local: Pick<LocalSyncInit, 'holdsPermit' | 'selectors'>,
   voterTimeoutMs: number,
 ): Ledger {
-  const { network, trust, directory, subscriptions, log } = node
+  const { trust, directory, subscriptions, log } = node
   const values = createListeners<[LedgerValue]>()
   const validator = createPlanValidator(node, id => plans.get(id))
   const plans: Plans = createPlans({
@@ -64,7 +63,6 @@ export function createLedger(
   const context: LedgerContext = { ...node, members, plans, validator, handovers, rules: groupRulesOf(node) }
   const groups: LedgerTable = createLedgerTable(context, values.emit)
   serveVoter(context, groups)
-  const registers = registersOf(groups, handovers, network.self)
   // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.
   // Count every known group as having one, in case this node created the ledger and has lost the record of it.
   const begun = async (): Promise<string[]> => [...(await groups.begun()), ...groupsOf(node)]
@@ -96,7 +94,7 @@ export function createLedger(
     host,
     plans,
     validator,
-    voters: createVoterUpkeep(node, { registers, groups, members, firstVoterRole, replaceAfterMs: voterTimeoutMs }),
+    voters: createVoterUpkeep(context, groups, firstVoterRole, voterTimeoutMs),
     reportVoters: createVoterReport(node, groups, recoveries, host),
     recoveries,
     async start(group) {

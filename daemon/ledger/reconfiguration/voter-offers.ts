@@ -1,12 +1,12 @@
 import * as z from 'zod'
-import { FleetError, fields, LIMITS, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { capabilitiesOf, FleetError, fields, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { type ChooseVoters, chooseWithoutSilent, type Electorate, withGone } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { nextTurn } from '../../base/turns.ts'
-import type { Network } from '../../network/index.ts'
 import { defineRpc, message } from '../../network/rpc/define.ts'
-import type { Registers } from '../client/registers.ts'
 import { abstentionOf } from '../client/voter-rpc.ts'
+import type { LedgerContext } from '../context.ts'
+import type { LedgerTable } from '../group-ledgers.ts'
 import type { LedgerMembers } from '../members.ts'
 import type { AcceptedOffers } from './accepted-offers.ts'
 
@@ -49,16 +49,6 @@ export interface VoterOffers {
   isLeaving(): boolean
 }
 
-export interface VoterOffersInit {
-  readonly network: Pick<Network, 'self' | 'serve' | 'request'>
-  readonly registers: Pick<Registers, 'probe'>
-  readonly members: Pick<LedgerMembers, 'addresses' | 'isGroup'>
-  readonly accepted: Pick<AcceptedOffers, 'add'>
-  /** Whether a node supports the offer RPC. A fleetd 0.1 node does not, and is instead probed to see if it can vote. */
-  readonly takesOffers: (node: NodeId) => boolean
-  readonly now: () => Millis
-}
-
 export function assertKnownGroup(group: string, members: Pick<LedgerMembers, 'isGroup'>): void {
   if (!members.isGroup(group))
     throw new FleetError(
@@ -67,8 +57,8 @@ export function assertKnownGroup(group: string, members: Pick<LedgerMembers, 'is
     )
 }
 
-export function createVoterOffers(init: VoterOffersInit): VoterOffers {
-  const { network, registers, members, accepted, takesOffers, now } = init
+export function createVoterOffers(context: LedgerContext, groups: LedgerTable, accepted: AcceptedOffers): VoterOffers {
+  const { network, directory, members, now } = context
   let isLeaving = false
 
   OFFER.serve(network, async ([group, epoch]) => {
@@ -81,8 +71,9 @@ export function createVoterOffers(init: VoterOffersInit): VoterOffers {
   async function ask(node: NodeId, group: string, epoch: number, outer: AbortSignal): Promise<Declined | undefined> {
     const signal = timeLimit(REQUEST_TIMEOUT_MS, outer)
     try {
-      await registers.probe(node, group, signal)
-      if (node === network.self || !takesOffers(node)) return undefined
+      await groups.of(group).quorum.probe(node, signal)
+      // A fleetd 0.1 node does not support the offer RPC, so the probe alone shows that it can vote.
+      if (node === network.self || !capabilitiesOf(directory.find(node)).takesVoterOffers) return undefined
       const accepts = await OFFER.call(network, node, [group, epoch], signal, members.addresses(node))
       return accepts ? undefined : { answered: true, reason: 'it is also leaving the fleet' }
     } catch (error) {

@@ -1,13 +1,11 @@
-import { capabilitiesOf, type KeptVote, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../../rollout/index.ts'
 import { everySeconds } from '../../base/every.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { mapInTurns } from '../../base/turns.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
-import type { Registers } from '../client/registers.ts'
-import type { GroupLedgers } from '../group-ledgers.ts'
-import type { LedgerMembers } from '../members.ts'
+import type { LedgerContext } from '../context.ts'
+import type { LedgerTable } from '../group-ledgers.ts'
 import { type AcceptedOffer, type AcceptedOffers, createAcceptedOffers } from './accepted-offers.ts'
 import { electorateOf, groupsOf } from './electorate.ts'
 import type { FirstVoterRole } from './first-voter.ts'
@@ -43,46 +41,35 @@ export interface VoterUpkeep {
   leave(): Promise<readonly KeptVote[]>
 }
 
-export interface VoterUpkeepInit {
-  readonly registers: Registers
-  readonly groups: GroupLedgers
-  readonly members: LedgerMembers
-  readonly firstVoterRole: Pick<FirstVoterRole, 'spread' | 'leave' | 'stay'>
-  readonly replaceAfterMs: number
-}
-
 interface Upkeep extends VoteTransferInit {
-  readonly groups: GroupLedgers
   /** When this node will propose each group's pending voter change. Infinity while the proposal is in progress. */
   readonly dueAt: Map<string, number>
   /** For each group, the time at which this node became unable to vote, for example through a failed disk write. */
   readonly unableSince: Map<string, number>
-  readonly registers: Registers
   readonly stopped: AbortSignal
 }
 
-export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
-  const { network, trust, directory, now, log } = node
-  const { registers, groups, members, firstVoterRole, replaceAfterMs } = init
-  const takesOffers = (id: NodeId): boolean => capabilitiesOf(directory.find(id)).takesVoterOffers
+export function createVoterUpkeep(
+  node: LedgerContext,
+  groups: LedgerTable,
+  firstVoterRole: FirstVoterRole,
+  replaceAfterMs: number,
+): VoterUpkeep {
+  const { trust, directory, now, log } = node
   const accepted = createAcceptedOffers(node.dataDir)
-  const offers = createVoterOffers({ network, registers, members, accepted, takesOffers, now })
+  const offers = createVoterOffers(node, groups, accepted)
   const isRevoked = (id: NodeId): boolean => trust.authority()?.revoked.has(id) === true
   const startedAt: Millis = now()
   const electorate = (value: LedgerValue, successor?: NodeId): Electorate =>
     electorateOf({ directory, isRevoked, startedAt, replaceAfterMs, now }, value, successor)
-  const nameOf = (id: NodeId): string => directory.find(id)?.name ?? id
   const stopping = new AbortController()
   const upkeep: Upkeep = {
-    self: network.self,
+    ...node,
     groups,
-    registers,
     offers,
-    withdrawals: createVoterWithdrawals(node, init),
+    withdrawals: createVoterWithdrawals(node, groups),
     electorate,
-    nameOf,
-    now,
-    log,
+    nameOf: id => directory.find(id)?.name ?? id,
     dueAt: new Map(),
     unableSince: new Map(),
     stopped: stopping.signal,
@@ -102,7 +89,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
         [...groupsOf(node)].map(group => [group, { epoch: Number.POSITIVE_INFINITY }]),
       )
     })
-    const affected = new Set([...registers.votedGroups(groupsOf(node)), ...offered.keys()])
+    const affected = new Set([...votedGroups(upkeep), ...offered.keys()])
     const failure = (group: string) =>
       transferVote(transfer, group, offered.get(group), timeLimit(TRANSFER_TIMEOUT_MS, signal)).then(
         () => [],
@@ -128,7 +115,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
         void firstVoterRole.spread()
         await yieldIfBusy()
         forgetSettledOffers(upkeep, accepted)
-        mapInTurns(registers.votedGroups(groupsOf(node)), group => {
+        mapInTurns(votedGroups(upkeep), group => {
           if (!offers.isLeaving() && !stopping.signal.aborted) reconcile(upkeep, group)
         }).catch(error =>
           log.error({ err: error }, 'failed to check whether any ledger voters need to be added or replaced'),
@@ -150,14 +137,25 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
   }
 }
 
+/** Lists the groups whose last known voters include this node, among all groups that exist or are in use here. */
+function votedGroups(upkeep: Upkeep): string[] {
+  const { network, groups, handovers } = upkeep
+  return [...new Set([...groupsOf(upkeep), ...groups.used()])].filter(group => {
+    const { voters, epoch } = groups.of(group).view.lastVoters()
+    const inherited = handovers.inherited(group)
+    const heirs = inherited !== undefined && inherited.epoch > epoch ? inherited.voters : []
+    return voters.includes(network.self) || heirs.includes(network.self)
+  })
+}
+
 /**
  * Forgets this node's agreements to become a voter once they can no longer take effect. While one is on record, this
  * node needs a quorum of that group to leave the fleet.
  */
-function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOffers): void {
+function forgetSettledOffers({ network, groups, log }: Upkeep, accepted: AcceptedOffers): void {
   const isSettled = (group: string, epoch: number): boolean => {
     const value = groups.known(group)
-    return value !== undefined && nextLeaveStep(value, self, epoch) === 'leave'
+    return value !== undefined && nextLeaveStep(value, network.self, epoch) === 'leave'
   }
   accepted
     .forget(isSettled)
@@ -168,7 +166,7 @@ function forgetSettledOffers({ self, groups, log }: Upkeep, accepted: AcceptedOf
 
 /** Proposes any change that the group's voter set needs, once it is this voter's turn. */
 function reconcile(upkeep: Upkeep, group: string): void {
-  const { self, groups, dueAt, now, log } = upkeep
+  const { network, groups, dueAt, now, log } = upkeep
   groups.follow(group)
   upkeep.withdrawals.observe(group)
   const value = groups.known(group)
@@ -176,9 +174,9 @@ function reconcile(upkeep: Upkeep, group: string): void {
   checkOwnVote(upkeep, value)
   const electorate = withoutSelfIfUnable(upkeep, upkeep.electorate(value))
   const wanted = nextVoters(electorate)
-  if (!value.voters.includes(self) || wanted === undefined) return void dueAt.delete(group)
+  if (!value.voters.includes(network.self) || wanted === undefined) return void dueAt.delete(group)
   const isHere = (voter: NodeId): boolean => electorate.candidates.some(({ node, here }) => here && node === voter)
-  const turn = value.voters.slice(0, value.voters.indexOf(self)).filter(isHere).length
+  const turn = value.voters.slice(0, value.voters.indexOf(network.self)).filter(isHere).length
   if (!dueAt.has(group)) dueAt.set(group, now() + turn * TURN_MS)
   if (now() < dueAt.get(group)!) return
   dueAt.set(group, Number.POSITIVE_INFINITY)
@@ -187,15 +185,16 @@ function reconcile(upkeep: Upkeep, group: string): void {
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
 }
 
-function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, value: LedgerValue): void {
+function checkOwnVote({ network, groups, unableSince, stopped, now }: Upkeep, value: LedgerValue): void {
   const { group } = value
-  registers.probe(self, group, stopped).then(
+  const ledger = groups.of(group)
+  ledger.quorum.probe(network.self, stopped).then(
     () => unableSince.delete(group),
     () => {
       unableSince.set(group, unableSince.get(group) ?? now())
       // This node cannot vote, perhaps because it lost its state. Try to restore the state from the other voters now,
       // since an idle ledger's next poll may be a minute away.
-      registers.useVotersOf(value)
+      ledger.useVotersOf(value)
     },
   )
 }
@@ -204,22 +203,22 @@ function checkOwnVote({ self, registers, unableSince, stopped, now }: Upkeep, va
  * Marks this node for replacement as a voter once it has been unable to vote for a while. The other voters still see
  * this node as alive, so they would not replace it on their own.
  */
-function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
+function withoutSelfIfUnable({ network, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
   const { group, replaceAfterMs } = electorate
   if (now() - (unableSince.get(group) ?? now()) < replaceAfterMs / 4) return electorate
-  return withGone(electorate, [self])
+  return withGone(electorate, [network.self])
 }
 
 /**
  * Probes the voters that are listed as absent, and returns whether any answers. This is checked before the voter set
  * shrinks, because overloaded hosts wrongly mark peers as failed.
  */
-async function hasAbsentVoterAnswered({ registers }: Upkeep, electorate: Electorate): Promise<boolean> {
+async function hasAbsentVoterAnswered({ groups }: Upkeep, electorate: Electorate): Promise<boolean> {
   const { group, voters, candidates, isGone } = electorate
   // A voter that has left, or was revoked or written off, must be removed whatever the probes show, so skip them.
   if (voters.some(isGone)) return false
   const absent = candidates.filter(({ node, here }) => !here && voters.includes(node))
-  const probes = absent.map(({ node }) => registers.probe(node, group, timeLimit(CHANGE_TIMEOUT_MS)))
+  const probes = absent.map(({ node }) => groups.of(group).quorum.probe(node, timeLimit(CHANGE_TIMEOUT_MS)))
   return (await Promise.allSettled(probes)).some(({ status }) => status === 'fulfilled')
 }
 
@@ -230,7 +229,7 @@ async function change(
   wanted: readonly NodeId[],
 ): Promise<void> {
   const { group, epoch } = value
-  const { groups, registers, offers, nameOf, log } = upkeep
+  const { groups, offers, nameOf, log } = upkeep
   const signal = timeLimit(TRANSFER_TIMEOUT_MS)
   // Cancel the search for voters on shutdown. Otherwise each request would fail at once, and the search would go on to
   // try every member.
@@ -250,5 +249,5 @@ async function change(
     `changing the ledger of group ${group} to have ${voters.length} voters${without}`,
   )
   const outcome = await groups.propose(group, { type: 'reconfigure', voters, of: epoch }, timeLimit(CHANGE_TIMEOUT_MS))
-  if (outcome.type === 'committed') await registers.install(outcome.value, signal)
+  if (outcome.type === 'committed') await groups.of(group).quorum.install(outcome.value, signal)
 }

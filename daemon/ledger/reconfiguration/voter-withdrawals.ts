@@ -1,11 +1,9 @@
 import { isKnownToLack, type NodeId } from '../../../protocol/index.ts'
 import { type LedgerValue, mayCloseEpoch, type SeenEpoch, seeEpoch } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { NodeContext } from '../../cluster/node-context.ts'
 import { defineRpc, NIL } from '../../network/rpc/define.ts'
-import type { Registers } from '../client/registers.ts'
-import type { GroupLedgers } from '../group-ledgers.ts'
-import type { LedgerMembers } from '../members.ts'
+import type { LedgerContext } from '../context.ts'
+import type { LedgerTable } from '../group-ledgers.ts'
 import { assertKnownGroup, CHANGE_TIMEOUT_MS, groupAndEpoch, REQUEST_TIMEOUT_MS } from './voter-offers.ts'
 
 /**
@@ -36,22 +34,14 @@ export interface VoterWithdrawals {
   observe(group: string): void
 }
 
-export interface VoterWithdrawalsInit {
-  readonly registers: Pick<Registers, 'lastVoters' | 'install'>
-  readonly groups: Pick<GroupLedgers, 'propose'>
-  readonly members: Pick<LedgerMembers, 'addresses' | 'isAlive' | 'isGroup'>
-}
-
-export function createVoterWithdrawals(
-  { network, directory, now, log }: Pick<NodeContext, 'network' | 'directory' | 'now' | 'log'>,
-  { registers, groups, members }: VoterWithdrawalsInit,
-): VoterWithdrawals {
+export function createVoterWithdrawals(context: LedgerContext, groups: LedgerTable): VoterWithdrawals {
+  const { network, directory, members, now, log } = context
   const epochs = new Map<string, SeenEpoch>()
   const closing = new Set<string>()
   const closesEpochs = (voter: NodeId): boolean => !isKnownToLack(directory.find(voter), 'closesEpochs')
 
   function observe(group: string): SeenEpoch {
-    const seen = seeEpoch(epochs.get(group), registers.lastVoters(group).epoch, now())
+    const seen = seeEpoch(epochs.get(group), groups.of(group).view.lastVoters().epoch, now())
     epochs.set(group, seen)
     return seen
   }
@@ -61,12 +51,12 @@ export function createVoterWithdrawals(
     const outcome = await groups.propose(group, { type: 'close-epoch', of: epoch }, signal)
     // Send the resulting value to the voters even after a refusal. The first attempt may have closed the epoch, in
     // which case only its retry was refused, by the new epoch.
-    if (outcome.type !== 'no-quorum') await registers.install(outcome.value, signal)
+    if (outcome.type !== 'no-quorum') await groups.of(group).quorum.install(outcome.value, signal)
   }
 
   WITHDRAW.serve(network, async ([group, epoch], from) => {
     assertKnownGroup(group, members)
-    const isVoter = registers.lastVoters(group).voters.includes(network.self)
+    const isVoter = groups.of(group).view.lastVoters().voters.includes(network.self)
     if (isVoter && !closing.has(group) && mayCloseEpoch(observe(group), epoch, now())) {
       const name = directory.find(from)?.name ?? from
       log.info(

@@ -10,7 +10,8 @@ import { quiet } from '../../network/support.ts'
 const [A, B, C] = NODES as unknown as [NodeId, NodeId, NodeId]
 const MINUTE_MS = 60_000
 
-const firstVoterRole = { spread() {}, leave() {} }
+const firstVoterRole = { spread() {}, leave() {} } as never
+const handovers = { inherited: () => undefined }
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -50,18 +51,22 @@ async function delayedChange(features: readonly string[] = FEATURES) {
         files.set(self + name, bytes)
       },
     }
-    const registers = {
-      votedGroups: () => (world.value.voters.includes(self) ? ['web'] : []),
-      lastVoters: () => world.value,
-      async probe() {},
-      async install() {},
+    const ledger = { view: { lastVoters: () => world.value }, quorum: { async probe() {}, async install() {} } }
+    const groups = {
+      of: () => ledger,
+      used: () => [],
+      propose,
+      follow() {},
+      known: () => world.value,
+      read: async () => world.value,
     }
-    const groups = { propose, follow() {}, known: () => world.value, read: async () => world.value }
     const members = { addresses: () => [], isGroup: () => true, isAlive: () => true }
     const node = { network, dataDir, directory, trust: { authority() {} }, now: Date.now, log: quiet }
     const upkeep = createVoterUpkeep(
-      node as never,
-      { registers, firstVoterRole, groups, members, replaceAfterMs: MINUTE_MS } as never,
+      { ...node, members, handovers } as never,
+      groups as never,
+      firstVoterRole,
+      MINUTE_MS,
     )
     upkeep.start()
     return upkeep

@@ -6,7 +6,8 @@ import { directoryOf } from '../../../support/members.ts'
 import { quiet } from '../../network/support.ts'
 import { ids, now } from '../peers.ts'
 
-const firstVoterRole = { spread() {}, leave() {} }
+const firstVoterRole = { spread() {}, leave() {} } as never
+const handovers = { inherited: () => undefined }
 
 test('a voter that lost its ledger state keeps trying to restore it until it succeeds', async () => {
   vi.useFakeTimers()
@@ -24,19 +25,14 @@ test('a voter that lost its ledger state keeps trying to restore it until it suc
     log: quiet,
   }
   const useVotersOf = vi.fn()
-  const registers = {
-    useVotersOf,
-    lastVoters: () => value,
-    votedGroups: () => ['web'],
+  const quorum = {
     async probe() {
       if (useVotersOf.mock.calls.length < 3) throw new FleetError('unavailable', 'it has lost its ledger state')
     },
   }
-  const groups = { follow() {}, known: () => value }
-  const upkeep = createVoterUpkeep(
-    node as never,
-    { registers, firstVoterRole, groups, members: {}, replaceAfterMs: 120_000 } as never,
-  )
+  const ledger = { view: { lastVoters: () => value }, quorum, useVotersOf }
+  const groups = { of: () => ledger, used: () => [], follow() {}, known: () => value }
+  const upkeep = createVoterUpkeep({ ...node, handovers } as never, groups as never, firstVoterRole, 120_000)
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)
   upkeep.stop()
@@ -56,20 +52,22 @@ test.each([
   const directory = directoryOf(members)
   const network = { self: ids[0], serve() {} }
   const node = { network, trust: { authority() {} }, dataDir: { readFile() {} }, directory, now, log: quiet }
-  const registers = {
-    lastVoters: () => value,
-    votedGroups: () => ['web'],
+  const quorum = {
     async probe(id: string) {
       if (id !== absent.id || behaviour === 'answers') return
       if (behaviour === 'returns') absent.status = 'alive'
       throw new FleetError('unavailable', 'no answer')
     },
   }
-  const groups = { follow() {}, known: () => value, propose: vi.fn(async () => ({ type: 'no-quorum' })) }
-  const upkeep = createVoterUpkeep(
-    node as never,
-    { registers, firstVoterRole, groups, members: {}, replaceAfterMs: 1_000 } as never,
-  )
+  const ledger = { view: { lastVoters: () => value }, quorum }
+  const groups = {
+    of: () => ledger,
+    used: () => [],
+    follow() {},
+    known: () => value,
+    propose: vi.fn(async () => ({ type: 'no-quorum' })),
+  }
+  const upkeep = createVoterUpkeep({ ...node, handovers } as never, groups as never, firstVoterRole, 1_000)
   upkeep.start()
   await vi.advanceTimersByTimeAsync(20_000)
   upkeep.stop()

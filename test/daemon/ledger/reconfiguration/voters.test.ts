@@ -8,7 +8,7 @@ import {
 } from '../../../../daemon/ledger/reconfiguration/voter-offers.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import type { MemberSnapshot, Status } from '../../../../membership/index.ts'
-import { millis, type NodeId } from '../../../../protocol/index.ts'
+import { FEATURES, millis, type NodeId } from '../../../../protocol/index.ts'
 import { votersAfterLeave } from '../../../../rollout/index.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 
@@ -41,21 +41,21 @@ function connected(broken: readonly NodeId[] = []) {
   const handlers = new Map<NodeId, Parameters<Network['serve']>[1]>()
   const dataDir = { readFile: async () => undefined, async writeDurably() {} }
   const accepted = new Map([A, B, C].map(node => [node, createAcceptedOffers(dataDir)]))
-  const offersOf = (self: NodeId): VoterOffers =>
-    createVoterOffers({
-      network: {
-        self,
-        serve: (_, handler) => void handlers.set(self, handler),
-        request: async (to, _, body, { signal }) => handlers.get(to)!(self, body, signal),
-      },
-      registers: {
-        probe: node => (broken.includes(node) ? Promise.reject(new Error('disk full')) : Promise.resolve()),
-      },
+  const probe = (node: NodeId) => (broken.includes(node) ? Promise.reject(new Error('disk full')) : Promise.resolve())
+  function offersOf(self: NodeId): VoterOffers {
+    const network: Pick<Network, 'self' | 'serve' | 'request'> = {
+      self,
+      serve: (_, handler) => void handlers.set(self, handler),
+      request: async (to, _, body, { signal }) => handlers.get(to)!(self, body, signal),
+    }
+    const context = {
+      network,
+      directory: { find: () => ({ features: FEATURES }) },
       members: { addresses: () => [], isGroup: () => true },
-      accepted: accepted.get(self)!,
-      takesOffers: () => true,
       now: () => millis(clock.now),
-    })
+    }
+    return createVoterOffers(context as never, { of: () => ({ quorum: { probe } }) } as never, accepted.get(self)!)
+  }
   const [a, b, c] = [offersOf(A), offersOf(B), offersOf(C)]
   const declined = new Map<NodeId, Declined>()
   const members = { ...electorate(['alive', 'alive', 'alive']), epoch: 4 }
