@@ -17,7 +17,6 @@ import {
 } from '../../rollout/apps/index.ts'
 import {
   agentFeatures,
-  awaitMemberList,
   builtInAgent,
   type Consents,
   createConsents,
@@ -31,7 +30,6 @@ import {
   createMemoryLimits,
   createReboots,
   createReleaseLayers,
-  type Downtime,
   type Drains,
   type Evacuation,
   enterGroup,
@@ -97,12 +95,13 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const hostLock = createHostLock()
   let drains: Drains | undefined
   const isDrainedByOperator = (): boolean => drains?.isQuiet() === true
+  const quiesce = (signal: AbortSignal): Promise<void> => services.quiesce(null, signal)
   const downtime = createDowntime({
     record: await openBootRecord(dataDir, log),
     layers: layers.all,
     isDrainedByOperator,
     log,
-    quiesce: (signal): Promise<void> => services.quiesce(null, signal),
+    quiesce,
     onChange(): void {
       onChange()
       layers.healthChanged()
@@ -243,18 +242,12 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     redact: secrets.redact,
   })
 
-  const maintenance = await createMaintenance(context, {
-    ledger,
-    layers,
-    hostLock,
-    downtime,
-    evacuation,
-    shared,
-    onChange,
-  })
-  drains = maintenance.drains
+  const permits = createHostPermits(node, config, ledger, layers.all)
+  const maintenance = { permits, hostLock, layers: layers.all }
+  drains = await createDrains(node, { ...maintenance, evacuation, quiesce, onChange })
+  const reboots = await createReboots(node, { ...maintenance, groups: ledger, downtime })
   const { replicator, hints } = imageServices
-  health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, ...maintenance })
+  health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, drains, evacuation })
   layers.markLoaded()
   const formerGroups = await openFormerGroups(node, ledger)
   return {
@@ -265,7 +258,9 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     memory,
     consents,
     hostLock,
-    ...maintenance,
+    drains,
+    evacuation,
+    reboots,
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {
@@ -275,7 +270,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
       drains.start()
-      downtime.start(maintenance.reboots.isLocked())
+      downtime.start(reboots.isLocked())
       services.start()
       promises.start()
     },
@@ -293,15 +288,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
     async giveUpPermit() {
       await jobs.endAll()
-      await giveUpPermit({
-        node: network.self,
-        layers: layers.all,
-        ledger: ledger.host.of(),
-        drains,
-        hostLock,
-        now: node.now,
-        log,
-      })
+      await giveUpPermit(node, { layers: layers.all, ledger: ledger.host.of(), drains, hostLock })
     },
     async stop({ leave }) {
       downtime.stop()
@@ -342,46 +329,4 @@ function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promis
     note: node.audit.note,
     now: node.latest,
   })
-}
-
-/** Drains and reboots, which take the whole host out of service. */
-async function createMaintenance(
-  { node, config }: DaemonContext,
-  init: {
-    ledger: Ledger
-    layers: LayerSet
-    hostLock: HostLock
-    downtime: Downtime
-    evacuation: Evacuation
-    shared: HostServices
-    onChange(): void
-  },
-): Promise<Pick<HostParts, 'drains' | 'evacuation' | 'reboots'>> {
-  const { dataDir: store, directory, now, random, log } = node
-  const { ledger: groups, hostLock, evacuation, shared, onChange } = init
-  const { self } = node.network
-  const { note } = node.audit
-  const layers = init.layers.all
-  const group = (): string => node.labels().group
-  const down = async (signal: AbortSignal) =>
-    (await awaitMemberList(node, groups.known, signal)) ? directory.notServingByApp(group(), self) : undefined
-  const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
-  const permits = createHostPermits({
-    node: self,
-    name: config.name,
-    zone: config.zone,
-    group,
-    groups,
-    down,
-    layers,
-    note,
-    now: wallClock,
-    log,
-  })
-  const common = { node: self, store, permits, hostLock, layers, now }
-  return {
-    evacuation,
-    drains: await createDrains({ ...common, evacuation, quiesce, onChange, note, random, log }),
-    reboots: await createReboots({ ...common, group, groups, downtime: init.downtime }),
-  }
 }

@@ -1,9 +1,8 @@
-import type { Logger } from 'pino'
 import * as z from 'zod'
 import { decode, encode, fields, LIMITS, toFleetError } from '../../../protocol/index.ts'
 import type { DrainInput, DrainIntent } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { DataDir } from '../../base/state/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Layer } from '../layer/layer.ts'
 import type { Evacuation } from '../placement/evacuation.ts'
 
@@ -43,19 +42,17 @@ export interface DrainSteps {
 }
 
 export interface DrainStepsInit {
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   readonly layers: readonly Pick<Layer, 'name' | 'drain' | 'undrain'>[]
   readonly evacuation: Pick<Evacuation, 'pending' | 'beforeDrain'>
   /** Resolves when no client is directed to the host's services any more. */
   readonly quiesce: (signal: AbortSignal) => Promise<void>
   /** Called when the host stops serving. */
   readonly onChange: () => void
-  readonly log: Logger
 }
 
-export async function openDrainSteps(init: DrainStepsInit): Promise<DrainSteps> {
-  const { store, layers, evacuation, log } = init
-  const bytes = await store.readFile(DRAIN_FILE)
+export async function openDrainSteps({ dataDir, log }: NodeContext, init: DrainStepsInit): Promise<DrainSteps> {
+  const { layers, evacuation } = init
+  const bytes = await dataDir.readFile(DRAIN_FILE)
   const record = bytes === undefined ? null : decode(bytes, LIMITS.record)
   let intent = intentSchema.parse(record)
   let isServing = servingSchema.safeParse(record).success
@@ -70,7 +67,7 @@ export async function openDrainSteps(init: DrainStepsInit): Promise<DrainSteps> 
     if (next === null) isServing = false
     try {
       const encoded = encode(isServing ? { ...next, serving: true } : next)
-      await enqueueWrite(() => store.writeDurably(DRAIN_FILE, encoded))
+      await enqueueWrite(() => dataDir.writeDurably(DRAIN_FILE, encoded))
       return next === null ? undefined : { type: 'persisted' }
     } catch (error) {
       log.error({ err: error }, 'failed to store the drain state')

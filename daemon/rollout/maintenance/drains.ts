@@ -1,4 +1,4 @@
-import { type DrainView, FleetError, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
+import { type DrainView, FleetError } from '../../../protocol/index.ts'
 import {
   createDrain,
   type DrainEffect,
@@ -7,10 +7,9 @@ import {
   type LedgerValue,
   newestRollout,
 } from '../../../rollout/index.ts'
-import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
-import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import { refusalError } from '../../ledger/client/refusal-error.ts'
 import { createEffectRunner } from '../effect-runner.ts'
 import { HOST, type HostLock } from '../host-lock.ts'
@@ -46,24 +45,21 @@ export interface Drains {
 }
 
 export interface DrainsInit extends DrainStepsInit {
-  readonly node: NodeId
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
   readonly permits: HostPermits
   readonly hostLock: HostLock
   readonly layers: readonly Layer[]
   /** Called when the result of `report` or `isQuiet` has changed. */
   readonly onChange: () => void
-  readonly note: AuditWriter
-  readonly now: () => Millis
-  readonly random: Random
 }
 
 /** Creates the drain manager from its stored state. Throws `corrupt` if that state cannot be read. */
-export async function createDrains(init: DrainsInit): Promise<Drains> {
-  const { node, store, permits, hostLock, layers, note, now, log } = init
-  const steps = await openDrainSteps(init)
+export async function createDrains(context: NodeContext, init: DrainsInit): Promise<Drains> {
+  const { dataDir, audit, now, random, log } = context
+  const { permits, hostLock, layers } = init
+  const node = context.network.self
+  const steps = await openDrainSteps(context, init)
   const before = steps.stored
-  const machine = createDrain({ node, intent: before, random: init.random })
+  const machine = createDrain({ node, intent: before, random })
   const effects = createEffectRunner(
     (next: DrainInput) => input(next),
     err => log.error({ err }, 'unexpected error in a drain step'),
@@ -75,7 +71,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   let renewing = false
   let isLeaving = false
   /** Stays set until the next drain begins, because the first ledger values after a start may be older than the drain. */
-  let isForgotten = store.damage?.hasLost(`state/${DRAIN_FILE}`) === true
+  let isForgotten = dataDir.damage.hasLost(`state/${DRAIN_FILE}`)
   if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
@@ -125,7 +121,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
 
   const logAndAudit = (by: string, text: string, state: 'on' | 'over'): void => {
     log.warn({ state }, text)
-    note({ kind: 'drain', subject: 'host', by, text, detail: { state } })
+    audit.note({ kind: 'drain', subject: 'host', by, text, detail: { state } })
   }
 
   return {

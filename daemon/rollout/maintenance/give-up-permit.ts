@@ -1,7 +1,6 @@
-import type { Logger } from 'pino'
-import type { Millis, NodeId } from '../../../protocol/index.ts'
 import { isHostPermit } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import type { FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Layer } from '../layer/layer.ts'
@@ -11,28 +10,26 @@ const TIMEOUT_MS = 4_000
 const POLL_MS = 50
 
 export interface GiveUpInit {
-  readonly node: NodeId
   readonly layers: readonly Layer[]
   readonly drains: Pick<Drains, 'leave'>
   readonly hostLock: HostLock
   readonly ledger: FollowedLedger
-  readonly now: () => Millis
-  readonly log: Logger
 }
 
 /**
  * Releases the permits of a host that is about to leave the fleet, since permits never expire. A reboot permit is kept:
  * the host will be back, and counts as down meanwhile. Never throws, because the host leaves in any case.
  */
-export async function giveUpPermit(init: GiveUpInit): Promise<void> {
-  const { layers, drains, hostLock, log } = init
+export async function giveUpPermit(context: NodeContext, init: GiveUpInit): Promise<void> {
+  const { log } = context
+  const { layers, drains, hostLock } = init
   const signal = timeLimit(TIMEOUT_MS)
   await drains.leave(signal).catch(error => log.debug({ err: error }, 'failed to release the drain permit'))
   // Keep polling, because a permit request that is in flight may still be granted.
   for (; !signal.aborted; await pause(POLL_MS, signal)) {
     for (const layer of layers) layer.leave()
     if (layers.every(layer => !hostLock.isHeldBy(layer.name) || layer.status().surges === true))
-      return releaseUnknown(init, signal).catch(error =>
+      return releaseUnknown(context, init, signal).catch(error =>
         log.debug({ err: error }, 'failed to check the ledger for leftover permits before leaving'),
       )
   }
@@ -45,10 +42,15 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
  * Releases permits that the ledger lists for this host but that none of its layers knows about. Such a permit exists if
  * a request timed out here but the voters granted it.
  */
-async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
+async function releaseUnknown(
+  context: NodeContext,
+  { layers, ledger }: GiveUpInit,
+  signal: AbortSignal,
+): Promise<void> {
+  const node = context.network.self
   if (layers.every(layer => layer.wanted() === null) || layers.some(layer => layer.holdsPermit())) return
   const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))
   const reason = 'the host is leaving the fleet'
   for (const { token } of permits ?? [])
-    await ledger.propose({ type: 'release', node, token, outcome: 'skipped', reason, now: now() }, signal)
+    await ledger.propose({ type: 'release', node, token, outcome: 'skipped', reason, now: context.now() }, signal)
 }

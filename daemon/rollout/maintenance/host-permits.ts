@@ -1,12 +1,12 @@
-import type { Logger } from 'pino'
-import { AGENT_LAYER, type Millis, type NodeId } from '../../../protocol/index.ts'
-import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
+import { AGENT_LAYER, type NodeId } from '../../../protocol/index.ts'
+import type { LedgerValue, Permit, ProposerOutcome } from '../../../rollout/index.ts'
 import { coversApps } from '../../../rollout/index.ts'
-import type { AuditWriter } from '../../cluster/audit/index.ts'
+import { wallClock } from '../../base/clock.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { type CountedLayer, listedLayers } from '../layer/layer-limit.ts'
-import { NO_MEMBER_LIST } from '../member-list.ts'
+import { awaitMemberList, NO_MEMBER_LIST } from '../member-list.ts'
 
 /** The purpose of a whole-host permit: a reboot or a drain. `renew` replaces the lost permit of an ongoing drain. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
@@ -24,20 +24,6 @@ export interface HostPermits {
   release(token: number, reason: string, signal: AbortSignal): Promise<{ gone: boolean; answer: ProposerOutcome }>
 }
 
-export interface HostPermitsInit {
-  readonly node: NodeId
-  readonly name: string
-  readonly zone: string
-  readonly group: () => string
-  readonly groups: Pick<GroupLedgers, 'propose'>
-  /** Lists the unavailable members, which count against a budget. Undefined if they are not known yet. */
-  readonly down: (signal: AbortSignal) => Promise<readonly UnavailableMember[] | undefined>
-  readonly layers: readonly CountedLayer[]
-  readonly note: AuditWriter
-  readonly now: () => Millis
-  readonly log: Logger
-}
-
 /**
  * Finds the first layer that runs an image but does not pass its checks. Such a layer keeps the host out of service.
  */
@@ -49,7 +35,7 @@ export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>
  * Lists the apps that go down with the host. The fleetd layer is left out: it serves no traffic, so its budget does not
  * apply.
  */
-export const appsOn = (layers: HostPermitsInit['layers']): string[] =>
+export const appsOn = (layers: readonly CountedLayer[]): string[] =>
   listedLayers(layers.filter(({ name }) => name !== AGENT_LAYER)).map(({ name }) => name)
 
 export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitPurpose): Permit | undefined =>
@@ -59,26 +45,25 @@ export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitP
       ('reboot' in purpose ? held.kind === 'reboot' && held.holder === purpose.reboot : held.kind === 'drain'),
   )
 
-export function createHostPermits(init: HostPermitsInit): HostPermits {
-  const { node, name, zone, group, groups, down, layers, note, now, log } = init
+export function createHostPermits(
+  context: NodeContext,
+  { name, zone }: { readonly name: string; readonly zone: string },
+  groups: GroupLedgers,
+  layers: readonly CountedLayer[],
+): HostPermits {
+  const { directory, audit, log } = context
+  const node = context.network.self
+  const group = (): string => context.labels().group
   const logAndAudit = (kind: 'permit-taken' | 'permit-returned', token: number, text: string): void => {
     log.info({ token, event: kind }, text)
-    note({ kind, subject: 'host', text, detail: { token: `${token}` } })
+    audit.note({ kind, subject: 'host', text, detail: { token: `${token}` } })
   }
   return {
     async take(purpose, signal) {
-      const unavailable = await down(signal)
-      if (unavailable === undefined) return { permit: undefined, answer: NO_MEMBER_LIST }
-      const asked = {
-        type: 'grant',
-        node,
-        name,
-        zone,
-        apps: appsOn(layers),
-        unavailable,
-        ...purpose,
-        now: now(),
-      } as const
+      if (!(await awaitMemberList(context, groups.known, signal))) return { permit: undefined, answer: NO_MEMBER_LIST }
+      const unavailable = directory.notServingByApp(group(), node)
+      const apps = appsOn(layers)
+      const asked = { type: 'grant', node, name, zone, apps, unavailable, ...purpose, now: wallClock() } as const
       const answer = await groups.propose(group(), asked, signal)
       const permit = answer.type === 'no-quorum' ? undefined : permitFor(answer.value, node, purpose)
       if (permit !== undefined && answer.type === 'committed')
@@ -91,7 +76,7 @@ export function createHostPermits(init: HostPermitsInit): HostPermits {
     },
     covers: permit => coversApps(permit, appsOn(layers)),
     async release(token, reason, signal) {
-      const action = { type: 'release', node, token, outcome: 'ok', reason, now: now() } as const
+      const action = { type: 'release', node, token, outcome: 'ok', reason, now: wallClock() } as const
       const answer = await groups.propose(group(), action, signal)
       const gone =
         answer.type !== 'no-quorum' && !answer.value.permits.some(held => held.node === node && held.token === token)

@@ -1,8 +1,8 @@
 import * as z from 'zod'
-import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
+import { decode, encode, FleetError, LIMITS, type Millis } from '../../../protocol/index.ts'
 import { UNHEALTHY_HOLD_MS } from '../../../rollout/index.ts'
-import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
 import { type HostLock, RESTART } from '../host-lock.ts'
 import type { LayerView } from '../layer/layer.ts'
@@ -33,15 +33,11 @@ export interface Reboots {
 }
 
 export interface RebootsInit {
-  readonly node: NodeId
-  readonly group: () => string
   readonly groups: Pick<GroupLedgers, 'read'>
   readonly permits: HostPermits
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   readonly hostLock: HostLock
   readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'isQuiet' | 'waitingFor'>
   readonly layers: readonly Pick<LayerView, 'name' | 'health' | 'status'>[]
-  readonly now: () => Millis
 }
 
 /**
@@ -49,9 +45,12 @@ export interface RebootsInit {
  * lock is held. If the ledger is recovered meanwhile, this host's `recover` permit replaces the reboot permit and must
  * be kept until the reboot is over. Throws `corrupt` if the stored holder cannot be read.
  */
-export async function createReboots(init: RebootsInit): Promise<Reboots> {
-  const { node, group, groups, permits, store, hostLock, layers, downtime } = init
-  const bytes = await store.readFile(FILE)
+export async function createReboots(
+  { dataDir, network, labels, now }: NodeContext,
+  init: RebootsInit,
+): Promise<Reboots> {
+  const { groups, permits, hostLock, layers, downtime } = init
+  const bytes = await dataDir.readFile(FILE)
   let storedHolder = bytes === undefined ? null : holderSchema.parse(decode(bytes, LIMITS.record))
   if (storedHolder !== null) hostLock.resume(RESTART)
   /** When a request to release the reboot permit was first refused because the host was unhealthy. */
@@ -59,7 +58,7 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
 
   const remember = async (holder: string | null): Promise<void> => {
     if (holder === storedHolder) return
-    await store.writeDurably(FILE, encode(holder))
+    await dataDir.writeDurably(FILE, encode(holder))
     storedHolder = holder
     if (holder === null) hostLock.end(RESTART)
     else hostLock.resume(RESTART)
@@ -72,8 +71,8 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
   const assertHealthy = (): void => {
     const unhealthy = unhealthyLayer(layers)
     if (unhealthy === undefined && !downtime.isQuiet()) return
-    unhealthySince ??= init.now()
-    if (init.now() - unhealthySince >= UNHEALTHY_HOLD_MS) return
+    unhealthySince ??= now()
+    if (now() - unhealthySince >= UNHEALTHY_HOLD_MS) return
     const why =
       unhealthy === undefined
         ? `this host is not back in service yet: ${downtime.waitingFor()}`
@@ -98,7 +97,7 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
     async lock(holder, signal) {
       const { permit, answer } = await permits.take({ reboot: holder }, signal)
       if (answer.type === 'no-quorum') throw new FleetError('no-quorum', answer.reason)
-      const recovered = answer.value.permits.some(held => held.node === node && held.kind === 'recover')
+      const recovered = answer.value.permits.some(held => held.node === network.self && held.kind === 'recover')
       if (permit === undefined && !(recovered && holder === storedHolder))
         throw new FleetError(
           'conflict',
@@ -117,13 +116,13 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
       await drain(holder, signal)
     },
     async unlock(holder, signal) {
-      const value = await groups.read(group(), signal)
+      const value = await groups.read(labels().group, signal)
       if (value === null)
         throw new FleetError(
           'no-quorum',
           "cannot release the reboot permit: too few voters of the group's ledger responded",
         )
-      const permit = permitFor(value, node, { reboot: holder })
+      const permit = permitFor(value, network.self, { reboot: holder })
       if (permit === undefined && holder !== storedHolder) return
       await unlessAborted(downtime.resume(), timeLimit(UNDRAIN_WAIT_MS, signal))
       assertHealthy()

@@ -12,13 +12,7 @@ test('a leaving host releases its permits even if it never received the replies 
   const released: number[] = []
   const ledger = { read: async () => ({ permits }), propose: async ({ token }) => released.push(token) }
   const drains = { leave: async () => undefined }
-  await giveUpPermit({
-    node: 'self',
-    layers: [waiting],
-    drains,
-    hostLock: createHostLock(),
-    ledger,
-    now: Date.now,
-  } as never)
+  const context = { network: { self: 'self' }, now: Date.now }
+  await giveUpPermit(context as never, { layers: [waiting], drains, hostLock: createHostLock(), ledger } as never)
   expect(released).toEqual([1, 3])
 })

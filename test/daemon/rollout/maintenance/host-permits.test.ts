@@ -26,36 +26,50 @@ function hostWithEarlierPermit(purpose: object, lostFile?: string) {
       ? { type: 'refused', refusal, value: ledger.value }
       : { type: 'committed', value: ledger.act(action).value }
   }
+  const context = {
+    network: { self: node },
+    labels: () => ({ group: 'web' }),
+    directory: { members: () => ({ firstSync: () => 'done' }), notServingByApp: () => [] },
+    dataDir: { readFile: nothing, writeDurably: nothing, damage: { hasLost: (file: string) => file === lostFile } },
+    audit: { note: nothing },
+    now: () => NOW,
+    random: seededRandom(1),
+    log: quiet,
+  } as never
+  const layers = ['app', 'db'].map(name => ({ name, isGone: () => false, drain: async () => ({ answer: 'ok' }) }))
+  const groups = { propose, known: () => ledger.value } as never
   const init = {
-    ...{ node, zone: 'z', group: () => 'web', groups: { propose }, down: () => [], hostLock: createHostLock() },
-    ...{ note: nothing, onChange: nothing, now: () => NOW, log: quiet, random: seededRandom(1) },
-    layers: ['app', 'db'].map(name => ({ name, isGone: () => false, drain: async () => ({ answer: 'ok' }) })),
-    store: { readFile: nothing, writeDurably: nothing, damage: { hasLost: (file: string) => file === lostFile } },
-    ...{ evacuation: { pending: () => [] }, quiesce: nothing },
+    groups,
+    layers,
+    permits: createHostPermits(context, { name: 'web-1', zone: 'z' }, groups, layers as never),
+    hostLock: createHostLock(),
+    evacuation: { pending: () => [] },
     downtime: { drain: async () => [] },
-  }
-  return { ledger, beforeGrant, init: { ...init, permits: createHostPermits(init as never) } as never }
+    quiesce: nothing,
+    onChange: nothing,
+  } as never
+  return { ledger, beforeGrant, context, init }
 }
 
 test('a reboot does not reuse a permit that was granted before an app was added to the host', async () => {
-  const { ledger, init } = hostWithEarlierPermit({ reboot: 'zincati' })
-  const reboots = await createReboots(init)
+  const { ledger, context, init } = hostWithEarlierPermit({ reboot: 'zincati' })
+  const reboots = await createReboots(context, init)
   await expect(reboots.lock('zincati', soon())).rejects.toThrow('reboot permit was granted; try again')
   await reboots.lock('zincati', soon())
   expect(ledger.value.permits).toMatchObject([{ kind: 'reboot', apps: ['app', 'db'] }])
 })
 
 test('a drain does not reuse a permit that was granted before an app was added to the host', async () => {
-  const { ledger, init } = hostWithEarlierPermit({ drain: true })
-  const drains = await createDrains(init)
+  const { ledger, context, init } = hostWithEarlierPermit({ drain: true })
+  const drains = await createDrains(context, init)
   onTestFinished(() => drains.stop())
   await expect(drains.drain('new disk', '', soon())).rejects.toThrow('as the drain was starting; try again')
   await expect.poll(() => ledger.value.permits).toEqual([])
 })
 
 test('a host that lost the record of its drain stays drained, even if it first sees a ledger from before the drain', async () => {
-  const { ledger, beforeGrant, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
-  const drains = await createDrains(init)
+  const { ledger, beforeGrant, context, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
+  const drains = await createDrains(context, init)
   onTestFinished(() => drains.stop())
   drains.observe(beforeGrant)
   drains.observe(ledger.value)
@@ -64,8 +78,8 @@ test('a host that lost the record of its drain stays drained, even if it first s
 })
 
 test('a host that lost the record of a drain is not drained by the permit of a later request that failed', async () => {
-  const { ledger, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
-  const drains = await createDrains(init)
+  const { ledger, context, init } = hostWithEarlierPermit({ drain: true }, 'state/drain')
+  const drains = await createDrains(context, init)
   onTestFinished(() => drains.stop())
   const withPermit = ledger.value
   await expect(drains.drain('new disk', '', soon())).rejects.toThrow('try again')

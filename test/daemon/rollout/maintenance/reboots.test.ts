@@ -31,9 +31,12 @@ function world() {
     },
     async start() {
       const turns = createHostLock()
-      const reboots = await createReboots({
-        node,
-        group: () => 'web',
+      const dataDir = {
+        readFile: async (name: string) => files.get(name),
+        writeDurably: async (name: string, bytes: Uint8Array) => void files.set(name, bytes),
+      }
+      const context = { dataDir, network: { self: node }, labels: () => ({ group: 'web' }), now: () => now }
+      const reboots = await createReboots(context as never, {
         groups: { read: async () => value() },
         permits: {
           async take(purpose) {
@@ -47,10 +50,6 @@ function world() {
             return { gone: true, answer: { type: 'committed', value: value() } }
           },
         },
-        store: {
-          readFile: async name => files.get(name),
-          writeDurably: async (name, bytes) => void files.set(name, bytes),
-        },
         hostLock: turns,
         downtime: { drain: async () => [], resume: async () => undefined, isQuiet: () => false, waitingFor: () => '' },
         layers: [
@@ -60,7 +59,6 @@ function world() {
             status: () => ({ layer: 'app', digest: 'x' as never, version: null, state: 'running', progress: 1 }),
           },
         ],
-        now: () => now as Millis,
       })
       return { turns, reboots }
     },
