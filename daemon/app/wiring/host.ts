@@ -114,7 +114,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   )
   const shared = await createHostServices(context, imageServices, state)
   const { services, promises, drift, secrets, evidence } = shared
-  const consents = await openConsents(context, layers)
+  node.documents.onPolicyChange(layers.consentChanged)
+  const consents = await createConsents(node, config.name, layers.consentChanged)
   const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
   /** Updates services, health, host promises and jobs after a layer or the host's drain state has changed. */
   const onChange = (): void => {
@@ -211,15 +212,12 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       log,
     }),
   })
-  const releaseLayers = createReleaseLayers({
-    node: network.self,
+  const releaseLayers = createReleaseLayers(node, {
     peers: appPeers,
-    tags: () => node.labels().tags,
     acceptsReleases,
     hasAgent: agent.config !== undefined,
     has: name => layers.drivers.has(name),
     create: name => factory.create(name, name === AGENT_LAYER ? agent.config : undefined),
-    log,
   })
   layers.subscribe(releaseLayers.observe)
   const logs = createLogs({
@@ -316,17 +314,4 @@ async function openDataOwners({ node }: DaemonContext): Promise<DataOwners> {
   const group = await storedGroup(dataDir)
   if (group !== undefined) await owners.enter(group)
   return owners
-}
-
-function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promise<Consents> {
-  node.documents.onPolicyChange(layers.consentChanged)
-  return createConsents({
-    name: config.name,
-    policy: () => node.trust.authority()?.policy,
-    group: () => node.labels().group,
-    store: node.dataDir,
-    onChange: layers.consentChanged,
-    note: node.audit.note,
-    now: node.latest,
-  })
 }

@@ -1,5 +1,4 @@
 import type { RolloutDeps } from '../../api/deps.ts'
-import { wallClock } from '../../base/clock.ts'
 import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -13,18 +12,9 @@ export async function createRolloutServices(
   { ledger, layers, host }: { ledger: Ledger; layers: LayerSet; host: HostParts },
   { images, holders }: Pick<ImageServices, 'images' | 'holders'>,
 ): Promise<RolloutDeps> {
-  const { dataDir, network, trust, documents, audit } = node
+  const { documents, audit } = node
   const { drains, consents, hostLock } = host
-  const nodeOrders = await createNodeOrders({
-    network,
-    trust,
-    store: dataDir,
-    drift: host.shared.drift,
-    drains,
-    consents,
-    note: audit.note,
-    now: wallClock,
-  })
+  const nodeOrders = await createNodeOrders(node, host.shared.drift, drains, consents)
   const rollouts = createRollouts(node, {
     ledger,
     layers,

@@ -10,12 +10,10 @@ import {
   LIMITS,
   type Millis,
   millis,
-  type Policy,
 } from '../../../protocol/index.ts'
 import type { Consent } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { DataDir } from '../../base/state/index.ts'
-import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 
 const FILE = 'consent'
 const MAX_CONSENT_MS = 31 * 86_400_000
@@ -46,36 +44,27 @@ export interface Consents {
 
 /**
  * Loads from disk the operators' consent to update this host, which a protected group requires. Throws `corrupt` if the
- * file cannot be read.
+ * file cannot be read. `onChange` is called when the result of `current` has changed.
  */
-export async function createConsents(init: {
-  readonly name: string
-  /** Undefined until the daemon has joined a fleet. */
-  readonly policy: () => Policy | undefined
-  readonly group: () => string
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  /** Called when the result of `current` has changed. */
-  readonly onChange: () => void
-  readonly note: AuditWriter
-  readonly now: () => Millis
-}): Promise<Consents> {
-  const { store, now } = init
-  const bytes = await store.readFile(FILE)
+export async function createConsents(node: NodeContext, hostName: string, onChange: () => void): Promise<Consents> {
+  const { dataDir, trust, labels, audit, latest: now } = node
+  const bytes = await dataDir.readFile(FILE)
   let given = bytes === undefined ? undefined : consentSchema.parse(decode(bytes, LIMITS.record))
-  const ask = `fleetctl node consent ${init.name}`
+  const ask = `fleetctl node consent ${hostName}`
   // Serialize changes, because an operator's consent is good for one plan, whichever layer uses it. Otherwise a second
   // plan could find the consent unused while the first plan's use of it is still being written to disk.
   const inTurn = createSerialQueue()
 
   const save = async (next: ConsentView): Promise<void> => {
-    await store.writeDurably(FILE, encode(next))
+    await dataDir.writeDurably(FILE, encode(next))
     given = next
-    init.onChange()
+    onChange()
   }
   return {
     current() {
-      const policy = init.policy()
-      if (policy === undefined || !isProtected(policy, init.group())) return null
+      // There is no policy until the daemon has joined a fleet.
+      const policy = trust.authority()?.policy
+      if (policy === undefined || !isProtected(policy, labels().group)) return null
       return { until: given?.until ?? millis(0), plan: given?.plan ?? null, ask }
     },
     report: () => (given === undefined || given.until <= now() ? null : given),
@@ -88,7 +77,7 @@ export async function createConsents(init: {
       if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'consent to updates can last at most 31 days')
       await inTurn(() => save({ until, plan: null, reason, by }))
       const text = `consent given: a rollout may update this host at any time until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
-      init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
+      audit.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
     },
     use: plan =>
       inTurn(async () => {

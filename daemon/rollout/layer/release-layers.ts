@@ -1,10 +1,10 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Logger } from 'pino'
-import { AGENT_LAYER, agentImageProblem, backoffMs, type Digest, type NodeId } from '../../../protocol/index.ts'
+import { AGENT_LAYER, agentImageProblem, backoffMs, type Digest } from '../../../protocol/index.ts'
 import { appsOf, isOver, isPlaced } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import { PINNED_SETTINGS, readPins } from '../../host/drivers/index.ts'
 import type { AppPeers } from '../apps/peers.ts'
 import { selectorOf } from '../apps/selector.ts'
@@ -23,19 +23,17 @@ export interface ReleaseLayers {
 }
 
 export interface ReleaseLayersInit {
-  readonly node: NodeId
   readonly peers: Pick<AppPeers, 'manifest'>
-  readonly tags: () => Readonly<Record<string, string>>
   readonly acceptsReleases: boolean
   /** The host has the built-in agent layer. */
   readonly hasAgent: boolean
   readonly has: (layer: string) => boolean
   readonly create: (layer: string) => Promise<void>
-  readonly log: Logger
 }
 
-export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
-  const { node, peers, tags, has, create, log } = init
+export function createReleaseLayers({ network, labels, log }: NodeContext, init: ReleaseLayersInit): ReleaseLayers {
+  const { peers, has, create } = init
+  const node = network.self
   const isAgent = (layer: string): boolean => init.hasAgent && layer === AGENT_LAYER
   /** The layers waiting to be created, each with its target image and a controller that cancels its retry loop. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
@@ -58,7 +56,8 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
       if (agentImageProblem(manifest, process.arch) !== undefined) return true
     } else {
       if (release?.layer !== layer) return true
-      if (!named.has(layer) && (release.undeploy !== undefined || !(await selectorOf(release))(tags()))) return false
+      if (!named.has(layer) && (release.undeploy !== undefined || !(await selectorOf(release))(labels().tags)))
+        return false
     }
     await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
     return true

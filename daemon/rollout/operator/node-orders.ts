@@ -14,14 +14,12 @@ import {
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
-
+import { wallClock } from '../../base/clock.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { AuditWriter } from '../../cluster/audit/index.ts'
-import type { Trust } from '../../cluster/trust/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import type { DriftMonitor } from '../../host/drift/monitor.ts'
-import type { Network } from '../../network/index.ts'
 import { BYTES, defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 import type { Consents } from '../layer/consents.ts'
 import type { Drains } from '../maintenance/drains.ts'
@@ -63,16 +61,14 @@ export interface NodeOrders {
   scan(node: NodeId, signal: AbortSignal): Promise<DriftReport>
 }
 
-type Store = Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
-
 /**
  * Returns when this node last lost its record of executed operator commands, or 0. A command signed before that cutoff
  * may already have run. If the record has just been lost, stores `now` as the new cutoff.
  */
-async function openCutoff(store: Store, now: Millis): Promise<number> {
+async function openCutoff(store: DataDir, now: Millis): Promise<number> {
   const bytes = await store.readFile(CUTOFF_FILE)
   // `hasLost` matches by prefix, so this checks both FILE and CUTOFF_FILE.
-  if (store.damage?.hasLost(`state/${FILE}`) === true) {
+  if (store.damage.hasLost(`state/${FILE}`)) {
     await store.writeDurably(CUTOFF_FILE, encode(now)).catch(() => undefined)
     return now
   }
@@ -82,20 +78,15 @@ async function openCutoff(store: Store, now: Millis): Promise<number> {
 }
 
 /** Creates the node order service. Throws `corrupt` if the stored list of executed orders cannot be read. */
-export async function createNodeOrders(init: {
-  readonly network: Network
-  readonly trust: Pick<Trust, 'demand'>
-  readonly store: Store
-  readonly drift: DriftMonitor
-  readonly drains: Drains
-  readonly consents: Consents
-  readonly note: AuditWriter
-  readonly now: () => Millis
-}): Promise<NodeOrders> {
-  const { network, trust, store, drift, drains, consents, note, now } = init
+export async function createNodeOrders(
+  { network, trust, dataDir: store, audit }: NodeContext,
+  drift: DriftMonitor,
+  drains: Drains,
+  consents: Consents,
+): Promise<NodeOrders> {
   const bytes = await store.readFile(FILE)
   let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
-  const forgottenUntil = await openCutoff(store, now())
+  const forgottenUntil = await openCutoff(store, wallClock())
   const enqueue = createSerialQueue()
 
   const report = (): DriftReport => ({
@@ -121,7 +112,7 @@ export async function createNodeOrders(init: {
         'refused',
         'this node has lost its list of executed commands, so it cannot tell whether this command has already run; sign it again',
       )
-    if (now() - order.clock > ORDER_TTL_MS)
+    if (wallClock() - order.clock > ORDER_TTL_MS)
       throw new FleetError(
         'refused',
         `this command has expired: it was signed at ${new Date(order.clock).toISOString()} and was valid for ten minutes; check the clocks, or sign it again`,
@@ -135,13 +126,13 @@ export async function createNodeOrders(init: {
   const take = (statement: Uint8Array): Promise<DriftReport> =>
     enqueue(async () => {
       try {
-        const order = openNodeOrder(trust.demand(), statement, now())
+        const order = openNodeOrder(trust.demand(), statement, wallClock())
         if (order.body.node !== network.self)
           throw new FleetError('refused', 'this command is addressed to a different node')
         return await executeOnce(order)
       } catch (error) {
         const { code, message } = toFleetError(error)
-        note({
+        audit.note({
           kind: 'order-refused',
           subject: 'mark',
           text: `a signed command for this node was refused: ${message}`,
@@ -169,7 +160,7 @@ export async function createNodeOrders(init: {
 
   return {
     async give(statement, signal) {
-      const { node } = openNodeOrder(trust.demand(), statement, now()).body
+      const { node } = openNodeOrder(trust.demand(), statement, wallClock()).body
       if (node === network.self) return { node, kept: await take(statement) }
       return { node, kept: await ORDER.call(network, node, statement, timeLimit(REQUEST_TIMEOUT_MS, signal)) }
     },

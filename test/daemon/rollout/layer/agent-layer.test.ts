@@ -52,10 +52,9 @@ test.each<[string, Partial<Manifest>, boolean]>([
 ])('on a host that accepts no app releases, the layer that upgrades fleetd is %s', async (_, change, isCreated) => {
   const create = vi.fn(async () => undefined)
   const manifest = vi.fn(async () => manifestOf([], change))
-  const layers = createReleaseLayers({
-    ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, create },
-    ...{ acceptsReleases: false, hasAgent: true, log: pino({ enabled: false }) },
-  })
+  const context = { network: { self: NODES[0] }, labels: () => ({ tags: {} }), log: pino({ enabled: false }) }
+  const init = { peers: { manifest }, has: () => false, create, acceptsReleases: false, hasAgent: true }
+  const layers = createReleaseLayers(context as never, init)
   const ledger = { value: ledgerWith({ agent: image('fleetd'), shop: image('shop') }), plans: knownPlans }
   layers.observe({ all: [ledger], of: () => ledger })
   // One event loop turn is enough for `observe` to finish, because the stubs do no I/O.

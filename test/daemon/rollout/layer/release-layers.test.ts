@@ -8,15 +8,13 @@ import { quiet } from '../../network/support.ts'
 test("a host that is assigned a replica creates the app's layer even if the release does not select it", async () => {
   const node = NODES[0]!
   const create = vi.fn(async () => undefined)
-  const layers = createReleaseLayers({
-    node,
+  const context = { network: { self: node }, labels: () => ({ tags: { rack: 'a' } }), log: quiet }
+  const layers = createReleaseLayers(context as never, {
     peers: { manifest: async () => ({ release: { layer: 'app', select: { rack: 'b' } } }) as never },
-    tags: () => ({ rack: 'a' }),
     acceptsReleases: true,
     hasAgent: false,
     has: () => false,
     create,
-    log: quiet,
   })
   const ledger = { value: group().roll('v1', placedOn(node)).value, plans: knownPlans, host: labels }
   layers.observe({ all: [ledger], of: () => ledger })
