@@ -13,7 +13,6 @@ import {
   createPreflight,
   createProgramHost,
   createProgramUsers,
-  runningWorkload,
 } from '../../rollout/apps/index.ts'
 import {
   agentFeatures,
@@ -89,7 +88,7 @@ export interface HostInit {
 /** Builds the host's components. Resolves once every layer's driver has detected what is currently running. */
 export async function createHost(context: DaemonContext, init: HostInit): Promise<HostParts> {
   const { node, config, live, health, memberNetwork } = context
-  const { dataDir, network, directory, random, log } = node
+  const { dataDir, directory, random, log } = node
   const { imageServices, ledger, layers, requestStop } = init
   const { images, store, holders } = imageServices
   const hostLock = createHostLock()
@@ -127,27 +126,21 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
 
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
   const resources = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
-  const running = runningWorkload(config.dataDir, layers.all)
+  const apps = { config, layers, host: resources }
   const ports = await openPortGuard({
     dataDir: config.dataDir,
     log,
     isRestricted: (app): boolean => isolation.coDeployed(app, undefined) !== undefined,
   })
-  const isolation = createIsolation({
+  const isolation = createIsolation(node, {
+    ...apps,
     ports,
-    authority: node.trust.authority,
-    group: () => node.labels().group,
     images,
-    host: resources,
-    running,
     services: {
       members: directory.all,
       ledger: ledger.known,
       manifest: (image, signal) => appPeers.manifest(image, signal),
     },
-    configuredServices: config.services,
-    layers: () => layers.all.map(({ name }) => name),
-    isConfigured: layer => config.layers[layer] !== undefined,
   })
   const dataOwners = await openDataOwners(context)
   const programHost = {
@@ -200,16 +193,14 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     layers: layers.all,
     dataOwners,
     random,
-    programUsers: createProgramUsers({ configured: config.layers, host: programHost, layers: layers.all, running }),
+    programUsers: createProgramUsers(apps),
     forecast: isolation.forecast,
-    preflight: createPreflight({
-      node: network.self,
+    preflight: createPreflight(node, {
       config: { ...config, layers: { ...config.layers, ...builtIn } },
-      acceptsReleases,
+      layers,
       host: programHost,
-      layers: layers.all,
+      acceptsReleases,
       services,
-      log,
     }),
   })
   const releaseLayers = createReleaseLayers(node, {
@@ -262,9 +253,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     name: config.name,
     features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {
-      ports?.watch(
-        createPortSurvey({ drivers: layers.drivers, configured: config, host: resources, isolation, running }),
-      )
+      ports?.watch(createPortSurvey(apps, isolation))
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
       drains.start()

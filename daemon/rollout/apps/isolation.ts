@@ -1,8 +1,8 @@
 // Keeps a deployer key within its own apps on this host. Its release keeps what the app already has, but cannot take
 // another user, a path of the host, or another app's service or port.
+
 import * as z from 'zod'
 import {
-  type Authority,
   type Deployer,
   type Digest,
   FleetError,
@@ -13,6 +13,7 @@ import {
   type PublicKey,
   toFleetError,
 } from '../../../protocol/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
 import {
   DEFAULT_USER,
   expandRun,
@@ -22,13 +23,12 @@ import {
   isRoot,
   mayBeHostPath,
   OWN_USER,
-  type ProgramHost,
   releaseWorkload,
   type Workload,
 } from '../../host/drivers/index.ts'
 import { declaredPorts, describeOwner, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
-import type { ServicesConfig } from '../../host/services/index.ts'
 import type { Images } from '../../images/index.ts'
+import { type HostApps, runningWorkload } from './host-apps.ts'
 import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
 import {
@@ -64,20 +64,10 @@ export interface AppIsolation extends Isolation {
   coDeployed(layer: string, image: Digest | undefined): string[] | undefined
 }
 
-export interface IsolationInit {
-  authority(): Authority | undefined
-  group(): string
+export interface IsolationInit extends HostApps {
   readonly images: Pick<Images, 'get'>
-  readonly host: Pick<ProgramHost, 'ownUsers' | 'releaseUsers' | 'variables' | 'dataDirectory'>
   readonly ports: Pick<PortGuard, 'portsOf'> | undefined
   readonly services: ServiceLookup
-  /** The services in fleetd.yaml. */
-  readonly configuredServices: ServicesConfig
-  layers(): readonly string[]
-  /** Whether the layer is declared in fleetd.yaml, whose settings override those of a release. */
-  isConfigured(layer: string): boolean
-  /** The workload that a layer runs now. */
-  running(layer: string): Promise<Workload | undefined>
 }
 
 /** The user that a workload's program runs as. Undefined for a container, which cannot see the host's processes. */
@@ -88,9 +78,10 @@ const programUser = (workload: Workload | undefined): string | undefined =>
       ? OWN_USER
       : (workload.run.user ?? DEFAULT_USER)
 
-export function createIsolation(init: IsolationInit): AppIsolation {
-  const { authority, images, host } = init
-  const placeOf = (layer: string): AppPlace => ({ layer, group: init.group() })
+export function createIsolation({ trust: { authority }, labels }: NodeContext, init: IsolationInit): AppIsolation {
+  const { config, images, host } = init
+  const layerNames = (): string[] => init.layers.all.map(({ name }) => name)
+  const placeOf = (layer: string): AppPlace => ({ layer, group: labels().group })
   const currentGrants = (key: PublicKey): Deployer[] => grantsOf(authority()!.policy, [key])
 
   function signerOf(layer: string, image: Digest): Delegate | undefined {
@@ -161,11 +152,11 @@ export function createIsolation(init: IsolationInit): AppIsolation {
     if (workload.runtime !== 'container') return
     const variables = await host.variables()
     const isOther = (app: string | undefined): boolean => app === undefined || (app !== layer && !deployer.deploys(app))
-    const configured = Object.values(init.configuredServices).filter(service => isOther(service.layer))
-    const apps = init.layers().filter(isOther)
+    const configured = Object.values(config.services).filter(service => isOther(service.layer))
+    const apps = layerNames().filter(isOther)
     const declared: NamedPorts[] = [{ name: "the host's configuration", ports: configured.map(rangeOf) }]
     for (const app of apps) {
-      const other = await init.running(app)
+      const other = await runningWorkload(init, app)
       if (other !== undefined)
         declared.push({ name: `app ${app}`, ports: declaredPorts(expandRun(other.run, variables)) })
     }
@@ -185,7 +176,7 @@ export function createIsolation(init: IsolationInit): AppIsolation {
       if (deployer === undefined || release === undefined || !workload.fromRelease) return
       await assertMayMount(layer, workload, deployer, installed)
       await assertPortsAreFree(layer, workload, deployer, installed)
-      assertMayOffer(await serviceClashes(release, init.group(), init.services, signal), deployer, placeOf(layer))
+      assertMayOffer(await serviceClashes(release, labels().group, init.services, signal), deployer, placeOf(layer))
     },
     async needsOwnUser({ layer, image, workload }, current) {
       // Without the image, the workload comes from saved settings, which already hold the answer.
@@ -194,9 +185,9 @@ export function createIsolation(init: IsolationInit): AppIsolation {
       return request !== undefined && ownUserCause(request) !== undefined
     },
     async forecast({ layer, kind, release }, key) {
-      if (release === undefined || init.isConfigured(layer)) return AS_ASKED
+      if (release === undefined || config.layers[layer] !== undefined) return AS_ASKED
       try {
-        const [workload, current] = [releaseWorkload(kind, release), await init.running(layer)]
+        const [workload, current] = [releaseWorkload(kind, release), await runningWorkload(init, layer)]
         const deployer = key === null ? undefined : delegateOf(currentGrants(key), placeOf(layer))
         if (deployer !== undefined) {
           await assertMayMount(layer, workload, deployer, [current])
@@ -223,10 +214,10 @@ export function createIsolation(init: IsolationInit): AppIsolation {
       const signer = image && images.get(image) && signerOf(layer, image)
       const deployers = [...granted.filter(({ deploys }) => deploys(layer)), ...(signer ? [signer] : [])]
       if (deployers.length === 0) return undefined
-      return init.layers().filter(app => deployers.every(({ deploys }) => deploys(app)))
+      return layerNames().filter(app => deployers.every(({ deploys }) => deploys(app)))
     },
     async assertMayEnter(layer, key) {
-      const user = programUser(await init.running(layer))
+      const user = programUser(await runningWorkload(init, layer))
       const deployer = delegateOf(currentGrants(key), placeOf(layer))
       if (user === undefined || user === OWN_USER || !isRoot() || mayChooseUser(deployer, user)) return
       const [other] = await exposedTo(user, layer, deployer)

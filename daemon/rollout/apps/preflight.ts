@@ -1,39 +1,22 @@
 import { join } from 'node:path'
-import type { Logger } from 'pino'
 import {
   FleetError,
   type HostVerdict,
   LIMITS,
-  type NodeId,
   type Preflight,
   type Release,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
-import {
-  createRuntimes,
-  isOwnUser,
-  isRoot,
-  type LayerConfig,
-  type ProgramHost,
-  releaseWorkload,
-} from '../../host/drivers/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import { createRuntimes, isOwnUser, isRoot, type LayerConfig, releaseWorkload } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
-import type { LayerView } from '../layer/layer.ts'
+import type { HostApps } from './host-apps.ts'
 import { portConflict } from './port-conflicts.ts'
 
-export interface PreflightInit {
-  readonly node: NodeId
-  readonly config: {
-    readonly dataDir: string
-    readonly releases?: boolean | undefined
-    readonly layers: Readonly<Record<string, LayerConfig>>
-  }
+export interface PreflightInit extends HostApps {
   readonly acceptsReleases: boolean
-  readonly host: ProgramHost
-  readonly layers: readonly LayerView[]
   readonly services: Pick<Services, 'layerOf' | 'offered'>
-  readonly log: Logger
 }
 
 const refuse = (message: string): never => {
@@ -42,6 +25,7 @@ const refuse = (message: string): never => {
 
 /** Creates the preflight check. It runs before anything is changed, and reports why this host cannot run a release. */
 export function createPreflight(
+  { network, log }: NodeContext,
   init: PreflightInit,
 ): (question: Preflight, signal: AbortSignal) => Promise<HostVerdict> {
   const { config, host, layers, services } = init
@@ -53,12 +37,12 @@ export function createPreflight(
           ? 'the host has releases turned off; exclude it with rollout.select, or set "releases: true" in its configuration'
           : 'app deployments are off by default on this host, because an older fleetd created its data directory; set "releases: true" in its configuration and restart fleetd',
       )
-    const others = layers.filter(each => each.name !== layer && !each.isGone())
+    const others = layers.all.filter(each => each.name !== layer && !each.isGone())
     if (others.length >= LIMITS.layers) refuse(`the host already has the maximum of ${LIMITS.layers} layers`)
     const workload = releaseWorkload(kind, release)
     verifyServices(layer, Object.keys(workload.run.services))
     const directory = join(config.dataDir, LAYERS, layer)
-    const runtimes = createRuntimes({ node: init.node, layer, directory, host, log: init.log })
+    const runtimes = createRuntimes({ node: network.self, layer, directory, host, log })
     await runtimes.verify(workload)
     const foreignData = await host.dataOwners?.conflict(layer)
     if (foreignData !== undefined) refuse(foreignData)
@@ -90,7 +74,7 @@ export function createPreflight(
 
   return async (question, signal) => {
     const configured = config.layers[question.layer]
-    const layer = layers.find(({ name }) => name === question.layer)
+    const layer = layers.all.find(({ name }) => name === question.layer)
     const hasLayer = layer !== undefined
     try {
       const { release } = question

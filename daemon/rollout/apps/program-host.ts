@@ -7,19 +7,11 @@ import { createOwnUsers, type ProgramHost } from '../../host/drivers/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
 import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
-
-interface HostSettings {
-  readonly releaseUsers?: ProgramHost['releaseUsers']
-  readonly name: string
-  readonly dataDir: string
-  readonly listen: readonly string[]
-  readonly advertise: readonly string[]
-  readonly interface?: readonly string[]
-}
+import type { HostConfig } from '../host-config.ts'
 
 /** Creates the host interface that drivers use to run a program: variables, data directory and secrets. */
 export function createProgramHost(init: {
-  readonly config: HostSettings
+  readonly config: HostConfig
   readonly labels: () => Promise<NodeLabels>
   readonly images: Pick<Images, 'get'>
   readonly secrets: Pick<Secrets, 'resolve' | 'redact'>
@@ -50,7 +42,7 @@ export function createProgramHost(init: {
  * Returns the address at which peers reach this host, preferring IPv4. The address is derived from the settings,
  * because programs start before the daemon is listening.
  */
-function addressOf({ advertise, listen, interface: interfaces }: HostSettings): string {
+function addressOf({ advertise, listen, interface: interfaces }: HostConfig): string {
   const endpoints = (advertise.length > 0 ? advertise : listen).map(address => endpointOf(parseAddress(address)))
   const hosts = endpoints.flatMap(endpoint => expandWildcard(endpoint, interfaces)).map(({ host }) => host)
   return hosts.find(host => isIPv4(host)) ?? hosts[0] ?? '127.0.0.1'

@@ -1,18 +1,8 @@
 import { stat } from 'node:fs/promises'
 import * as z from 'zod'
 import { fields, LIMITS, type Manifest, type Preflight, settings } from '../../../protocol/index.ts'
-import {
-  canPinVolumes,
-  DEFAULT_USER,
-  findAccount,
-  isOwnUser,
-  isRoot,
-  type LayerConfig,
-  OWN_USER,
-  type ProgramHost,
-  type Workload,
-} from '../../host/drivers/index.ts'
-import type { LayerView } from '../layer/layer.ts'
+import { canPinVolumes, DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from '../../host/drivers/index.ts'
+import { type HostApps, runningWorkload } from './host-apps.ts'
 
 const programSchema = z.object({
   app: fields.label,
@@ -39,14 +29,6 @@ export const programUsersSchema = z.object({
   programs: z.array(programSchema).max(LIMITS.layers + 1),
 })
 export type ProgramUsers = z.infer<typeof programUsersSchema>
-
-export interface ProgramUsersInit {
-  readonly configured: Readonly<Record<string, LayerConfig>>
-  readonly host: Pick<ProgramHost, 'manifestOf' | 'dataDirectory' | 'ownUsers'>
-  readonly layers: readonly LayerView[]
-  /** The workload that a layer runs now. */
-  running(layer: string): Promise<Workload | undefined>
-}
 
 /** Placeholder for a container that has no user setting, and so runs as its image's default user. */
 const IMAGE_USER = ''
@@ -76,11 +58,11 @@ function hasVolumes(written: unknown): boolean {
 const nameIn = (user: unknown): string => (typeof user === 'string' ? user.split(':')[0]!.slice(0, LIMITS.name) : '')
 
 /** Reports this host's programs as they are, or as they would be once `candidate` is deployed. */
-export function createProgramUsers(init: ProgramUsersInit): (candidate: Preflight | null) => Promise<ProgramUsers> {
-  const { configured, host, layers } = init
+export function createProgramUsers(apps: HostApps): (candidate: Preflight | null) => Promise<ProgramUsers> {
+  const { config, host, layers } = apps
 
   function programIn(app: string, image: Pick<Manifest, 'kind' | 'release'> | undefined): Program | undefined {
-    const layer = configured[app]
+    const layer = config.layers[app]
     if (layer === undefined || image?.release?.undeploy !== undefined) return programOf(app, image)
     if (layer.driver !== 'process' && layer.driver !== 'container') return undefined
     const isContainer = layer.driver === 'container'
@@ -107,7 +89,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
 
   return async candidate => {
     const images = new Map<string, Pick<Manifest, 'kind' | 'release'> | undefined>()
-    for (const { layer, digest } of layers.map(each => each.status()))
+    for (const { layer, digest } of layers.all.map(each => each.status()))
       if (digest !== null) images.set(layer, host.manifestOf(digest))
     if (candidate !== null) images.set(candidate.layer, candidate)
     const programs = [...images]
@@ -116,7 +98,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
     if (!programs.some(program => program.hasSecrets || program.hasUnpinnedVolumes))
       return { isRoot: isRoot(), programs: [] }
     const resolved = programs.map(async asked => {
-      const running = asked.app === candidate?.layer ? undefined : await init.running(asked.app)
+      const running = asked.app === candidate?.layer ? undefined : await runningWorkload(apps, asked.app)
       const program = running?.hasOwnUser ? { ...asked, user: OWN_USER } : asked
       return uidOf(program).then(
         uid => [{ ...program, uid }],

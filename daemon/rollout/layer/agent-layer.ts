@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path'
 import { AGENT_LAYER, agentFeature, LIMITS } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
 import { type LayerConfig, layerSchema } from '../../host/drivers/index.ts'
+import type { HostConfig } from '../host-config.ts'
 
 /**
  * The layer through which rollouts upgrade fleetd itself, available if fleetd-launcher started the daemon. Like an
@@ -11,12 +12,6 @@ import { type LayerConfig, layerSchema } from '../../host/drivers/index.ts'
 export type BuiltInAgent =
   | { readonly config: LayerConfig; readonly isInUse: boolean; readonly warning?: undefined }
   | { readonly config?: undefined; readonly warning?: string }
-
-interface HostConfig {
-  readonly dataDir: string
-  readonly agentLayer?: boolean | undefined
-  readonly layers: Readonly<Record<string, LayerConfig>>
-}
 
 /**
  * Decides whether this host gets the built-in agent layer. `launcher` is the directory that was passed to

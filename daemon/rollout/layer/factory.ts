@@ -6,6 +6,7 @@ import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '.
 import type { Services } from '../../host/services/index.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
+import type { HostConfig } from '../host-config.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
 import { appsOn } from '../maintenance/host-permits.ts'
@@ -41,11 +42,7 @@ export interface LayerFactory {
 }
 
 export interface LayerFactoryInit {
-  readonly config: {
-    readonly name: string
-    readonly zone: string
-    readonly layers: Readonly<Record<string, LayerConfig>>
-  }
+  readonly config: HostConfig
   readonly launched: LaunchToken | undefined
   readonly layers: LayerSet
   readonly directories: LayerDirectories
