@@ -19,7 +19,6 @@ import {
   builtInAgent,
   type Consents,
   createConsents,
-  createDowntime,
   createDrains,
   createEvacuation,
   createHostAvailability,
@@ -29,6 +28,7 @@ import {
   createMemoryLimits,
   createReboots,
   createReleaseLayers,
+  Downtime,
   type Drains,
   type Evacuation,
   enterGroup,
@@ -41,7 +41,6 @@ import {
   prepareLayerDirectories,
   type Reboots,
   type StopRequest,
-  shutDown,
   storedGroup,
   watchWriteOff,
 } from '../../rollout/index.ts'
@@ -95,7 +94,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   let drains: Drains | undefined
   const isDrainedByOperator = (): boolean => drains?.isQuiet() === true
   const quiesce = (signal: AbortSignal): Promise<void> => services.quiesce(null, signal)
-  const downtime = createDowntime({
+  const downtime = new Downtime({
     record: await openBootRecord(dataDir, log),
     layers: layers.all,
     isDrainedByOperator,
@@ -270,7 +269,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       // Stop the rollout and drain state machines, so that they do not fail, replace or undrain a program during
       // shutdown. They start no new steps from here on; the later call to `stop` awaits those in progress.
       for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
-      const [problems] = await Promise.all([shutDown(downtime, onStep), jobs.endAll()])
+      const [problems] = await Promise.all([downtime.shutDown(onStep), jobs.endAll()])
       return problems
     },
     async giveUpPermit() {

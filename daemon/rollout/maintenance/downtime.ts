@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { backoffMs, type LayerStatus, toFleetError } from '../../../protocol/index.ts'
-import { pause } from '../../base/time-limit.ts'
+import { pause, timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { Driver, HookAnswer } from '../../host/drivers/index.ts'
 import { type BootingDriver, withBootHealth } from './boot-health.ts'
 import type { BootRecord } from './boot-record.ts'
@@ -13,35 +13,9 @@ const UNDRAIN_RETRY_MS = { first: 500, last: 15_000 }
  */
 const STARTUP_WAIT_MS = 10_000
 const STARTUP_POLL_MS = 100
-
-/**
- * Takes the host out of service for a reboot or a halt, and returns it to service afterwards. Unlike an operator's
- * drain, this needs no permit, because the host goes down whatever the ledger says.
- */
-export interface Downtime {
-  /**
-   * Registers a layer's driver. The layer must use the returned wrapper, which adds a health grace period after boot.
-   */
-  add(name: string, driver: Driver): Driver
-  /** At startup, returns a drained host to service, unless `isRebootDue` is set and the host has not rebooted yet. */
-  start(isRebootDue: boolean): void
-  /**
-   * Withdraws the services, waits for their clients to leave, and runs the drain hooks, retrying any hook that answers
-   * `busy`. Resolves with the hooks' failure reasons. Repeated calls share one drain until `resume` is called.
-   */
-  drain(): Promise<readonly string[]>
-  /** Makes the shutdown irreversible: from now on, `resume` does nothing. */
-  commit(): void
-  /** Stops the programs until fleetd next starts. Resolves with an error message for each that failed to stop. */
-  halt(): Promise<readonly string[]>
-  /** Undoes `drain`, retrying until it has succeeded. */
-  resume(): Promise<void>
-  /** Whether the host's services are withdrawn from discovery. */
-  isQuiet(): boolean
-  /** Describes what the drain or undrain in progress is waiting for. */
-  waitingFor(): string
-  stop(): void
-}
+/** The time limits for the steps of a shutdown, which must proceed even if hooks or programs hang. */
+const DRAIN_TIMEOUT_MS = 120_000
+const HALT_TIMEOUT_MS = 180_000
 
 export interface DowntimeInit {
   readonly record: BootRecord
@@ -55,14 +29,17 @@ export interface DowntimeInit {
   readonly log: Logger
 }
 
-export const createDowntime = (init: DowntimeInit): Downtime => new HostDowntime(init)
-
-class HostDowntime implements Downtime {
+/**
+ * Takes the host out of service for a reboot or a halt, and returns it to service afterwards. Unlike an operator's
+ * drain, this needs no permit, because the host goes down whatever the ledger says.
+ */
+export class Downtime {
   private readonly drivers = new Map<string, BootingDriver>()
   private readonly waits = new Map<string, string>()
   private quiet: boolean
   /** True if the programs were started after the last drain, so undraining does not need to restart them. */
   private isRestarted: boolean
+  /** Set once the shutdown is irreversible. From then on, `resume` does nothing. */
   private isCommitted = false
   private draining: Promise<readonly string[]> | undefined
   private resuming: Promise<void> | undefined
@@ -74,26 +51,45 @@ class HostDowntime implements Downtime {
     this.isRestarted = init.record.hasBooted
   }
 
+  /**
+   * Registers a layer's driver. The layer must use the returned wrapper, which adds a health grace period after boot.
+   */
   add(name: string, driver: Driver): Driver {
     const booting = withBootHealth(driver, this.isRestarted)
     this.drivers.set(name, booting)
     return booting
   }
 
+  /** At startup, returns a drained host to service, unless `isRebootDue` is set and the host has not rebooted yet. */
   start(isRebootDue: boolean): void {
     if (this.init.record.hasBooted || !isRebootDue) void this.resume()
   }
 
+  /**
+   * Withdraws the services, waits for their clients to leave, and runs the drain hooks, retrying any hook that answers
+   * `busy`. Resolves with the hooks' failure reasons. Repeated calls share one drain until `resume` is called.
+   */
   drain(): Promise<readonly string[]> {
     this.draining ??= this.supersede(this.resuming, signal => this.leaveService(signal))
     this.resuming = undefined
     return this.draining
   }
 
-  commit(): void {
+  /** Drains the host for good, then stops its programs. Resolves with the error messages from both steps. */
+  async shutDown(onStep: (step: string) => void): Promise<readonly string[]> {
     this.isCommitted = true
+    onStep('withdrawing services and running drain hooks')
+    const undrained = (await unlessAborted(this.drain(), timeLimit(DRAIN_TIMEOUT_MS))) ?? [
+      `the drain did not end within ${DRAIN_TIMEOUT_MS / 1000} s: ${this.waitingFor()}`,
+    ]
+    onStep('stopping programs')
+    const unstopped = (await unlessAborted(this.halt(), timeLimit(HALT_TIMEOUT_MS))) ?? [
+      `the programs did not stop within ${HALT_TIMEOUT_MS / 1000} s`,
+    ]
+    return [...undrained, ...unstopped]
   }
 
+  /** Undoes `drain`, retrying until it has succeeded. */
   resume(): Promise<void> {
     if (this.isCommitted) return Promise.resolve()
     this.resuming ??= this.supersede(this.draining, signal => this.returnToService(signal))
@@ -101,7 +97,8 @@ class HostDowntime implements Downtime {
     return this.resuming
   }
 
-  async halt(): Promise<readonly string[]> {
+  /** Stops the programs until fleetd next starts. Resolves with an error message for each that failed to stop. */
+  private async halt(): Promise<readonly string[]> {
     this.stop()
     const failures = await this.forEachLayer((_, driver) =>
       driver.halt().then(
@@ -113,10 +110,12 @@ class HostDowntime implements Downtime {
     return failures
   }
 
+  /** Whether the host's services are withdrawn from discovery. */
   isQuiet(): boolean {
     return this.quiet
   }
 
+  /** Describes what the drain or undrain in progress is waiting for. */
   waitingFor(): string {
     return (
       [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') ||
