@@ -21,7 +21,6 @@ import { type IntentStore, openIntentStore } from './intent-store.ts'
 import { createLayer, type Layer } from './layer.ts'
 import type { LayerSet } from './layer-set.ts'
 import { createLayerMembers } from './members.ts'
-import { createRosterPosition } from './roster-position.ts'
 import { createSuccession } from './successor.ts'
 
 export interface StopRequest {
@@ -73,7 +72,7 @@ function kindOf(config: LayerConfig | undefined, { surge, system }: Driver, { at
 }
 
 export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): LayerFactory {
-  const { dataDir, network, directory, audit, latest, random, log } = node
+  const { dataDir, network, audit, latest, random, log } = node
   const { config, launched, layers, directories, ledger, shared, consents, hostLock, requestStop } = init
 
   /** Keeps one entry object per layer, because the drift monitor compares entries by identity. */
@@ -94,7 +93,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       layerConfig?.driver === 'agent',
       layers.reserve,
     )
-    const position = createRosterPosition(network.self, launched, directory)
+    const members = createLayerMembers(node, ledger, launched, name)
     const bare = createDriver(layerConfig, {
       host: init.programHost,
       layer: name,
@@ -105,7 +104,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       log: log.child({ layer: name }),
       imageFiles: init.images.files,
       restart: () => requestStop({ leave: false, restart: true }),
-      succession: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
+      succession: createSuccession(node, { hostName: config.name, launched, layer: name, members, images }),
     })
     const driver = init.downtime.add(name, bare)
     const intents = await openIntentStore(node, name, directories.pathOf(name), driver, consents)
@@ -124,7 +123,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       driver,
       ledger: ledger.host.of(name),
       images,
-      members: createLayerMembers(node, ledger, position, name),
+      members,
       evidence: createLayerEvidence(shared, entry, images.labelOf),
       dataGate: createDataGate(node, name, driver, init.programHost),
       consents,

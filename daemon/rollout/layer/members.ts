@@ -2,18 +2,19 @@ import {
   type Capabilities,
   capabilitiesOf,
   type Health,
+  isReachable,
+  type LaunchToken,
   type NodeId,
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'
-import { majorityOf, type UnavailableMember } from '../../../rollout/index.ts'
+import { majorityOf, predecessors, type UnavailableMember } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { awaitMemberList } from '../member-list.ts'
 import { askForConfirmation, reachesAny } from './confirmation.ts'
-import type { RosterPosition } from './roster-position.ts'
 
 /** How long after its start a daemon may still be connecting to its peers. */
 const CONNECTING_SECONDS = 10
@@ -42,8 +43,10 @@ export interface LayerMembers {
   isCutOff(signal: AbortSignal): Promise<boolean>
   /** Like `isCutOff`, but keeps trying to make contact until the startup grace period and `waitMs` have both passed. */
   staysCutOff(signal: AbortSignal, options: { needsPeer: boolean; waitMs?: number | undefined }): Promise<boolean>
-  /** The predecessor whose position in the plan's roster this node has inherited, if any. */
+  /** Finds the predecessor whose position in the plan's roster this node has inherited, if any. */
   inheritedPosition(plan: Statement<Plan> | undefined): NodeId | undefined
+  /** Returns this host's id in the roster, or its predecessor's if the last `inheritedPosition` found one. */
+  rosterId(): NodeId
   /** Gives up this node's role as a voter and leaves the fleet, after the new host `successor` has replaced it. */
   leave(successor: NodeId | undefined, signal: AbortSignal): Promise<void>
 }
@@ -51,7 +54,7 @@ export interface LayerMembers {
 export function createLayerMembers(
   { network, directory, labels }: NodeContext,
   { host, voters, known }: Pick<Ledger, 'host' | 'voters' | 'known'>,
-  position: RosterPosition,
+  launched: LaunchToken | undefined,
   layer: string,
 ): LayerMembers {
   const capabilitiesOfPeer = (peer: NodeId): Capabilities => capabilitiesOf(directory.find(peer))
@@ -67,6 +70,20 @@ export function createLayerMembers(
     const neighbours = peersToAsk()
     return neighbours.length === 0 ? !needsPeer : reachesAny(network, neighbours, signal)
   }
+  let inherited: NodeId | undefined
+
+  function predecessorIn(plan: Statement<Plan> | undefined): NodeId | undefined {
+    const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
+    if (launched === undefined || isInRoster(network.self)) return undefined
+    const { node, seat: rosterId } = launched.launch.body
+    // This host was launched to replace `node`. It takes that node's place in the plan only once the node is
+    // unreachable.
+    if (isReachable(directory.find(node))) return undefined
+    // `node` may itself have replaced another host since the plan was made, so search the whole chain of replaced
+    // hosts.
+    return [node, rosterId, ...predecessors(node, directory)].find(isInRoster)
+  }
+
   return {
     async unavailable(driver, byApp, signal) {
       const isLocal = host.localKeyOf(layer) !== undefined
@@ -99,7 +116,11 @@ export function createLayerMembers(
       }
       return false
     },
-    inheritedPosition: position.update,
+    inheritedPosition(plan) {
+      inherited = predecessorIn(plan)
+      return inherited
+    },
+    rosterId: () => inherited ?? network.self,
     async leave(successor, signal) {
       await voters.transferVotes(successor, signal)
       await directory.members()?.leave()

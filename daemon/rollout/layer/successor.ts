@@ -3,7 +3,7 @@ import { formatLaunchToken, generateKeyPair, LAUNCH, type LaunchToken, type Node
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Succession } from '../../host/drivers/index.ts'
 import type { LayerImages } from './images.ts'
-import type { RosterPosition } from './roster-position.ts'
+import type { LayerMembers } from './members.ts'
 
 /** After terminating a replacement host, how often and for how long to poll until it is listed as failed or left. */
 const GONE_POLL_MS = 1_000
@@ -18,12 +18,12 @@ export function createSuccession(
     readonly hostName: string
     readonly launched: LaunchToken | undefined
     readonly layer: string
-    readonly position: RosterPosition
+    readonly members: Pick<LayerMembers, 'rosterId'>
     readonly images: Pick<LayerImages, 'fetch'>
   },
 ): Succession {
   const { trust, network, directory, audit } = node
-  const { layer, position, images } = init
+  const { layer, members, images } = init
   const own = init.launched?.launch.body
   const find: Succession['find'] = host =>
     directory.successors().find(({ replaces }) => replaces?.node === network.self && replaces.host === host)
@@ -32,7 +32,7 @@ export function createSuccession(
     launched: own?.layer === layer ? own : undefined,
     createToken(launch) {
       const key = generateKeyPair()
-      const body = { ...launch, node: network.self, key: key.publicKey, layer, seat: position.current() }
+      const body = { ...launch, node: network.self, key: key.publicKey, layer, seat: members.rosterId() }
       return formatLaunchToken({ launch: trust.sign(LAUNCH, body), key })
     },
     find,

@@ -13,7 +13,7 @@ function host(voters: string[], sync: string) {
 test('a newly started host waits for its first membership sync before it counts failing members', async () => {
   const { state, node, known } = host(['self', 'a', 'b'], 'pending')
   const ledger = { host: { localKeyOf: () => undefined }, known } as never
-  const unavailable = createLayerMembers(node, ledger, {} as never, 'app').unavailable({} as never, true, soon())
+  const unavailable = createLayerMembers(node, ledger, undefined, 'app').unavailable({} as never, true, soon())
   Object.assign(state, { sync: 'done', failing: [{ node: 'a', zone: 'z' }] })
   expect(await unavailable).toEqual([{ node: 'a', zone: 'z' }])
 })

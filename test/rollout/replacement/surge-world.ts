@@ -149,7 +149,7 @@ export function createCloud(
 
   /**
    * Returns the roster position that an instance inherits once its predecessor has left, as in
-   * daemon/rollout/layer/roster-position.ts.
+   * daemon/rollout/layer/members.ts.
    */
   const rosterIdOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true

@@ -22,7 +22,7 @@ function hostWith(peers: { class: string; answer?: boolean }[], hasQuorum = true
   }
   const node = { directory, network: { self: 'self', request }, labels: () => ({ group: 'web' }) }
   const host = { localKeyOf: () => undefined, of: () => ({ read: async () => (hasQuorum ? {} : null) }) }
-  return createLayerMembers(node as never, { host, known: () => ({ voters: ['self'] }) } as never, {} as never, 'app')
+  return createLayerMembers(node as never, { host, known: () => ({ voters: ['self'] }) } as never, undefined, 'app')
 }
 const isConfirmed = async (host: ReturnType<typeof hostWith>, needsPeer = false) =>
   (await host.confirm('self' as never, 'passing', soon(), needsPeer)).enough
