@@ -42,7 +42,6 @@ import {
   type Reboots,
   type StopRequest,
   storedGroup,
-  watchWriteOff,
 } from '../../rollout/index.ts'
 import { createJobs, createOneOffs, type OneOffs } from '../../rollout/jobs/index.ts'
 import type { DaemonContext } from './context.ts'
@@ -105,11 +104,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       layers.healthChanged()
     },
   })
-  const state = createHostAvailability(
-    layers.all,
-    () => isDrainedByOperator() || downtime.isQuiet(),
-    watchWriteOff(node, ledger, health.changed),
-  )
+  const isDrained = (): boolean => isDrainedByOperator() || downtime.isQuiet()
+  const state = createHostAvailability(node, ledger, layers.all, isDrained, health.changed)
   const shared = await createHostServices(context, imageServices, state)
   const { services, promises, drift, secrets, evidence } = shared
   node.documents.onPolicyChange(layers.consentChanged)

@@ -1,4 +1,7 @@
 import type { Health, LayerState } from '../../../protocol/index.ts'
+import { isWrittenOff, WRITTEN_OFF } from '../../../rollout/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Ledger } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
 /**
@@ -22,11 +25,23 @@ export interface HostAvailability {
   promisesSuspended(layer: string | undefined): string | null
 }
 
+/** `onWriteOff` is called when the group writes this host off, and when it readmits the host. */
 export function createHostAvailability(
+  { network, labels, log }: NodeContext,
+  ledger: Pick<Ledger, 'subscribe'>,
   layers: readonly LayerView[],
   isDrained: () => boolean,
-  isWrittenOff: () => boolean,
+  onWriteOff: () => void,
 ): HostAvailability {
+  /** Whether the group has declared this host permanently lost, according to the last known ledger value. */
+  let isWithdrawn = false
+  ledger.subscribe(value => {
+    if (value.group !== labels().group || isWrittenOff(value, network.self) === isWithdrawn) return
+    isWithdrawn = !isWithdrawn
+    if (isWithdrawn) log.warn(`withdrawing all services: ${WRITTEN_OFF}`)
+    else log.info('this host was readmitted to its group and is offering its services again')
+    onWriteOff()
+  })
   const isReplacing = (layer: LayerView): boolean => {
     const { state, surges } = layer.status()
     // A host that is being replaced by a successor keeps serving while the successor starts, and stops only when
@@ -39,7 +54,7 @@ export function createHostAvailability(
       return layer && { health: layer.health().health, state: layer.status().state }
     },
     isOutOfService: () =>
-      isDrained() || isWrittenOff() || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
+      isDrained() || isWithdrawn || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
     promisesSuspended(name) {
       if (isDrained()) return 'the host is drained'
       const replacing = layers.find(isReplacing)
