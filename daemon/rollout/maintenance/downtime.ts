@@ -75,7 +75,7 @@ export class Downtime {
     return this.draining
   }
 
-  /** Drains the host for good, then stops its programs. Resolves with the error messages from both steps. */
+  /** Drains the host irreversibly, then stops its programs. Resolves with the error messages from both steps. */
   async shutDown(onStep: (step: string) => void): Promise<readonly string[]> {
     this.isCommitted = true
     onStep('withdrawing services and running drain hooks')
