@@ -158,7 +158,7 @@ export interface NetworkTraffic {
 
 /**
  * The daemon's interface to the network. It exposes only admitted peers, and exchanges no data with other peers. The
- * implementation in libp2p.ts and the tests' in-memory implementation pass the same conformance suite.
+ * implementation in libp2p/libp2p-network.ts and the tests' in-memory implementation pass the same conformance suite.
  */
 export interface Network extends LinkTransport, RpcTransport {
   readonly self: NodeId

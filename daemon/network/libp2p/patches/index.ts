@@ -20,7 +20,7 @@
 // | udp-packets             | Node.js          | a socket calls its own `emit`             | queue packets before decoding   |
 // | yamux-frames            | yamux            | `source` is a pushable queue              | send a ping that has no answer  |
 //
-// A file with a * changes the whole process or bundle when it is imported, so whoever needs it imports it directly.
+// A file with a * changes the whole process or bundle when it is imported, so each module that needs it imports it.
 export { connectionField } from './connection-field.ts'
 export { limitFrames } from './gossip-decoder.ts'
 export { interceptForwarding } from './gossip-forwarding.ts'
