@@ -16,7 +16,7 @@ export const recordData: Duty = {
   pacing: { everyMs: INTERVAL_MS, takesTurns: true, timeoutMs: 5_000, retryMs: INTERVAL_MS },
   applies: view => isVoter(view) && capabilitiesOfLedger(view.value).perAppRollouts,
   needs({ value, isCompiled }) {
-    const selectors = appsOf(value).flatMap(({ placement }) => (placement === null ? [] : [placement.tags]))
+    const selectors = appsOf(value).map(({ placement }) => placement?.tags ?? [])
     return selectors.every(isCompiled) ? undefined : { selectors, memory: false }
   },
   start: () => ({ look }),

@@ -1,5 +1,5 @@
 import { FEATURES, millis, type NodeId, RUNS_RELEASES, seededRandom } from '../../../protocol/index.ts'
-import type { Duty } from '../../../rollout/duties/duty.ts'
+import type { Duty, Needs } from '../../../rollout/duties/duty.ts'
 import {
   createDuties,
   type DutyAction,
@@ -46,6 +46,7 @@ export class TestVoter {
   wakes = 0
   #elapsedMs = 0
   #wakeAt = Number.POSITIVE_INFINITY
+  readonly #compiled = new Set<string>()
   readonly #machine
 
   constructor(duties: readonly Duty[], fleet: Partial<Fleet> = {}, systems: readonly string[] = []) {
@@ -63,7 +64,7 @@ export class TestVoter {
       ownGroup: () => 'web',
       policy: () => undefined,
       labelsOf: () => labels,
-      isCompiled: () => true,
+      isCompiled: selector => this.#compiled.has(JSON.stringify(selector)),
     }
     this.#machine = createDuties(duties, { ...defaults, ...fleet }, seededRandom(1))
   }
@@ -107,7 +108,7 @@ export class TestVoter {
     const wall = millis(this.now + this.aheadMs)
     for (const effect of this.#machine.step({ monotonic: this.#elapsedMs, steady: wall, wall }, input)) {
       if (effect.type === 'wakeAt') this.#wakeAt = effect.at
-      else if (effect.type === 'load') this.#replies.push({ type: 'loaded', duty: effect.duty })
+      else if (effect.type === 'load') this.#load(effect.duty, effect.needs)
       else if (effect.type === 'propose') this.#propose(effect.duty, effect.action)
       else this.done.push(effect)
     }
@@ -116,6 +117,11 @@ export class TestVoter {
   }
 
   readonly #replies: DutyInput[] = []
+
+  #load(duty: string, { selectors }: Needs): void {
+    for (const selector of selectors) this.#compiled.add(JSON.stringify(selector))
+    this.#replies.push({ type: 'loaded', duty })
+  }
 
   #propose(duty: string, action: DutyAction): void {
     this.asked.push(action)
