@@ -9,11 +9,12 @@ import type { Signer } from '../../trust/signer.ts'
 import type { DeployFile } from '../file/file.ts'
 import { findApp } from '../group.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
-import { areDevices, isOffline, rolloutToSupersede } from './devices.ts'
+import { areDevices, isOffline } from './devices.ts'
 import type { Facts } from './facts.ts'
 import { type Host, listed, takingPart, warn } from './preflight.ts'
 import { digestOf } from './release.ts'
 import { isUnderWay, rollOut } from './roll-out.ts'
+import { rolloutToSupersede } from './supersede.ts'
 
 /** The settings that only the group's voters can enforce. */
 const SHARED = ['strategy', 'canary', 'waves', 'soak', 'maxUnavailable', 'maxPerZone', 'orderBy'] as const

@@ -6,10 +6,9 @@ import { type PlanScope, type RolloutStartOptions, warnOfDelays } from '../../ro
 import { signAndSubmit } from '../../rollouts/submit.ts'
 import { draftToSupersede } from '../../rollouts/supersede.ts'
 import type { Signer } from '../../trust/signer.ts'
-import { endFailedFirstRollout } from '../legacy/failed-first-rollout.ts'
-import { isSupersedable, type UnfinishedRollout } from './devices.ts'
 import { listed, warn } from './preflight.ts'
 import { type Action, announce, appReport } from './report.ts'
+import { endFailedFirstRollout, isSupersedable, type UnfinishedRollout } from './supersede.ts'
 
 /** The default timings for apps. They are shorter than those of `rollout start`, which also updates whole systems. */
 const MIN_HEALTHY_MS = 10_000
@@ -38,9 +37,9 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   const { action, group, layer, image, options, superseded: chosen, ...scope } = rollout
   const ref = { group, app: layer }
   const before = await readRollout(context, ref)
-  await endFailedFirstRollout(context, signer, before, layer)
   // An upload can take minutes, in which the rollout may end or be paused.
   const superseded = chosen?.generation === before.generation && isSupersedable(before) ? chosen : undefined
+  if (superseded === undefined) await endFailedFirstRollout(context, signer, before, layer)
   const request = { ...withQuickPace(options), group, layer, image }
   const drafted = await draftToSupersede(context, signer, request, { ...scope, superseded })
   if (superseded !== undefined) announce(context, `this supersedes the unfinished rollout of ${superseded.version}`)

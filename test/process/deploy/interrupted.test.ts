@@ -98,6 +98,17 @@ test('a command that follows a superseded rollout sees it aborted, and exits wit
   expect(result.stderr).toContain('is aborted')
 })
 
+test('a deploy that follows a failed first rollout goes ahead if fleetctl is cut off', async () => {
+  expectExit(await shore.ctl(...deployOf(box, 'log', 'v1', { script: 'exit 1', rollout: { deadline: '2s' } })), 1)
+  // Unlike a deploy's plan, this one pauses when it fails.
+  const again = ['--layer', 'log', '--image', 'log:v1', '--min-healthy', '200ms', '--deadline', '2s', '--force']
+  await shore.ctl('rollout', 'start', '--group', 'web', ...again)
+  expect((await historyOf('log'))[0]).toBe('log:v1 paused')
+  await cutOff(shore, ...deployOf(box, 'log', 'v2'))
+  expect((await historyOf('log')).slice(0, 2)).toEqual([expect.stringMatching(/^log:v2/), 'log:v1 aborted'])
+  await expect.poll(() => historyOf('log'), POLL).toContain('log:v2 done')
+})
+
 test('a deploy that supersedes a rollout goes ahead if fleetctl is cut off', async () => {
   expectExit(await shore.ctl(...deployOf(box, 'nav', 'v1')), 0)
   device.kill('SIGKILL')

@@ -175,6 +175,11 @@ test.each<[string, Case, boolean]>([
   expect(rolloutFor(given).superseded).toEqual(supersedes ? { generation: 7, version: 'nav:v0' } : undefined)
 })
 
+test("a failed first rollout is superseded, and keeps its failure as the abort's reason", () => {
+  const failed = rollingOut(V0, { phase: 'paused', failed: 1, target: null, reason: 'n0 failed' })
+  expect(rolloutFor(failed).superseded).toEqual({ generation: 7, version: 'nav:v0', reason: 'n0 failed' })
+})
+
 const FIRST = { app: undefined, hosts: [host('n0')] }
 
 test.each<[string, Case, object, string[] | undefined]>([
