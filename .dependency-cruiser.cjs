@@ -27,7 +27,7 @@ const daemonOrder = DAEMON.map((folder, at) => ({
 
 // The ledger's two formats; see rollout/ledger/single-rollout/value.ts.
 const ledger = paths => `^rollout/ledger/(${paths.join('|')})`
-const FROZEN = ['rules/', 'single-rollout/(?!convert)', 'state/(bits|roster|seat)']
+const FROZEN = ['rules/', 'single-rollout/(?!convert)', 'state/(bits|roster|roster-id)']
 const ledgerFormats = [
   {
     name: 'frozen-ledger-rules-call-no-live-rule',

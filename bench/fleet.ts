@@ -69,7 +69,7 @@ async function measure(count: number): Promise<Figure[]> {
     const after = await Promise.all(scraped.map(scrape))
     const serving = await fleet.countServing()
     const peaks = fleet.hosts.map(({ process }) => residentMb(process.pid!, 'VmHWM'))
-    const largestNotice = Math.max(...after.map(samples => total(samples, 'fleet_ledger_notice_max_bytes')))
+    const largestAnnouncement = Math.max(...after.map(samples => total(samples, 'fleet_ledger_notice_max_bytes')))
     return [
       ...joining,
       ...deploying,
@@ -78,7 +78,7 @@ async function measure(count: number): Promise<Figure[]> {
         count,
         after.map((samples, at) => growth(before[at]!, samples)),
       ),
-      atMost('largest notice', largestNotice, 'B', 2_000),
+      atMost('largest announcement', largestAnnouncement, 'B', 2_000),
       { what: 'peak memory of a daemon, mean', value: mean(peaks), unit: 'MB' },
       { what: 'peak memory of a daemon, largest', value: Math.max(...peaks), unit: 'MB' },
     ]
@@ -125,7 +125,7 @@ function trafficOf(count: number, [outsider, ...hosts]: readonly Samples[]): Fig
     },
     { what: 'new connections of the median host', value: typical('fleet_connections_total'), unit: '' },
     { what: 'ledger rounds of the leading voter', value: total(leader, 'fleet_ledger_rounds_total'), unit: '' },
-    { what: 'its notices', value: total(leader, 'fleet_ledger_notices_total'), unit: '' },
+    { what: 'its announcements', value: total(leader, 'fleet_ledger_notices_total'), unit: '' },
     atMost('its requests for each host', total(leader, 'fleet_requests_total') / count, '', 4),
     atMost('received by a host of another group, for each host', received / count, 'kB', 4),
   ]

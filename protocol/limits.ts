@@ -60,7 +60,7 @@ export const LIMITS = {
   /** The maximum size of an evidence bundle. */
   evidence: 256 * 1024,
   /**
-   * The maximum number of signed checkpoints stored for each node's audit log. The newest, the oldest and some in
+   * The maximum number of signed heads stored for each node's audit log. The newest, the oldest and some in
    * between are kept.
    */
   auditHeads: 16,
@@ -140,7 +140,7 @@ export const LIMITS = {
   services: 16,
   /** The maximum number of scheduled jobs per app. */
   jobs: 16,
-  /** The maximum number of host promises (health objectives that a host checks and repairs) per node. */
+  /** The maximum number of host promises per node. */
   promises: 16,
   images: 64,
   /**

@@ -58,11 +58,14 @@ describe('node write-off', () => {
     const info = { ...(await fake.handlers['GET /v1/info']({}, AbortSignal.timeout(1_000))), fleet: 'ab' }
     const permits = [{ token: 1, node: beta.id, name: 'beta', kind: 'replace', rebootBy }]
     const facts = {
-      ...{ info, members: [alpha, beta], ledgers: [], promises: [], apps: [], releases: [] },
-      ...{
-        checkup: { ...fake.checkup, at: 1_000, peers: [] },
-        rollouts: [{ ...fake.status, phase: 'rolling', permits }],
-      },
+      info,
+      members: [alpha, beta],
+      ledgers: [],
+      promises: [],
+      apps: [],
+      releases: [],
+      checkup: { ...fake.checkup, at: 1_000, peers: [] },
+      rollouts: [{ ...fake.status, phase: 'rolling', permits }],
     }
     return diagnose(facts as unknown as Facts)
       .flatMap(({ findings }) => findings)

@@ -56,7 +56,7 @@ export class LedgerTraffic {
   figures(leader: NodeId): Figure[] {
     const perHost = (this.#requests.get(leader) ?? 0) / this.#hosts
     return [
-      { what: 'notices', value: this.#gossiped, unit: '' },
+      { what: 'announcements', value: this.#gossiped, unit: '' },
       {
         what: 'sent by the median host',
         value: (this.#gossipBytes + median([...this.#sent.values()])) / 1e6,

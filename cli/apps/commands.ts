@@ -17,7 +17,7 @@ const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
 ])
-const PACE: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
+const ROLLOUT_FLAGS: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   {
     flags: '--max-unavailable <n>',
     help: 'number or percentage of hosts that may be down at once (default: as last deployed)',
@@ -99,7 +99,7 @@ export const APPS: readonly Spec[] = [
       GROUP,
       ENV,
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
-      ...PACE,
+      ...ROLLOUT_FLAGS,
       ALLOW_DATA_LOSS,
       ...ROLLOUT,
     ],
@@ -115,7 +115,7 @@ export const APPS: readonly Spec[] = [
       ENV,
       { flags: '--node <node>', help: 'restart the app only on this host' },
       EXPORT,
-      ...PACE,
+      ...ROLLOUT_FLAGS,
       FORCE,
       ALLOW_DATA_LOSS,
       ...ROLLOUT,
@@ -136,7 +136,7 @@ export const APPS: readonly Spec[] = [
         parse: storedVersion,
       },
       EXPORT,
-      ...PACE,
+      ...ROLLOUT_FLAGS,
       FORCE,
       ...ROLLOUT,
     ],

@@ -1,6 +1,7 @@
 import type { Divergence, Standing } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
+import { problemText } from '../../protocol/rollouts/host-causes.ts'
 import type { Context } from '../context.ts'
 import { plural, short } from '../output/text.ts'
 import { hasEnded } from '../rollouts/find.ts'
@@ -64,7 +65,7 @@ function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
       .filter(member => member.group === group && isReachable(member))
       .filter(({ layers }) => layers.some(each => each.layer === layer && each.digest === image.digest))
       .map(({ name }) => name)
-    const reason = `generation ${generation}, which rolls out ${image.version}, is ${phase}`
+    const reason = problemText({ code: 'rollout', generation, phase, runs: image.version })
     return hosts.length === 0 ? [] : [{ state: 'rollout', reason, hosts, target: targetText(found) }]
   })
 }

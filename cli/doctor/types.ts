@@ -32,10 +32,7 @@ export interface Facts {
   /** The entries of `voters` that lack a quorum only because a rollout is rebooting the missing voters. */
   readonly rebooting?: readonly GroupVoters[]
   readonly promises: readonly HostPromiseView[]
-  /**
-   * The apps that should be running a release (an image with run settings). Empty if the daemon is too old to report
-   * them.
-   */
+  /** The apps that should be running a release. Empty if the daemon is too old to report them. */
   readonly releases: readonly ReleaseFact[]
   /** Images that hosts are trying to download, but that no live member has in full. */
   readonly fetches?: readonly MissingImage[]
@@ -56,7 +53,7 @@ export interface Facts {
   readonly targets?: Divergence | { readonly error: string }
 }
 
-/** What `doctor` knows about an app that was deployed as a release (an image with its own run settings). */
+/** What `doctor` knows about an app that was deployed as a release. */
 export interface ReleaseFact {
   readonly app: string
   readonly group: string

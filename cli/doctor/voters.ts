@@ -1,7 +1,7 @@
 import type { GroupVoters, LedgerView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
-import { quorumLoss, quorumRemedy, silentVoters } from '../../protocol/rollouts/diagnosis.ts'
+import { nonVoting, quorumLoss, quorumRemedy } from '../../protocol/rollouts/diagnosis.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../output/text.ts'
 import { missingVoters, RENEW_RECOVERIES, rebootText } from '../rollouts/quorum.ts'
@@ -75,7 +75,7 @@ function minorityLost({ members }: Facts, asked: GroupVoters): Finding[] {
   return [
     {
       severity: 'warning',
-      what: `group ${group} has ${voters.length} voters, and ${names(silentVoters(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
+      what: `group ${group} has ${voters.length} voters, and ${names(nonVoting(asked))} cannot vote${hasMargin ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
       mend: isRunning
         ? 'fleetd is running on that voter, so its disk may have failed or filled up. It votes again once its disk can be written. A voter on fleetd 0.3 or older also needs a restart.'
         : 'Bring the voter back with its data directory. Otherwise another member, if one is available, takes over as voter within minutes.',

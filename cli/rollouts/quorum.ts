@@ -1,4 +1,4 @@
-// Reports that a group has lost its quorum (a majority of its voters), or is at risk of losing it.
+// Reports that a group has lost its quorum, or is at risk of losing it.
 import type { GroupVoters, Result, RolloutStatusView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { distinctLosses, quorumLoss, quorumRemedy } from '../../protocol/rollouts/diagnosis.ts'

@@ -83,8 +83,8 @@ export function hintAtRisks(context: Context, authority: Authority, drafted: Dra
 }
 
 /**
- * Warns about adjusted settings, about hosts that are down or written off, and about hosts that may skip a barrier (a
- * version that every host must install). Called by commands such as `deploy` before they sign a plan.
+ * Warns about adjusted settings, about hosts that are down or written off, and about hosts that may skip a barrier.
+ * Called by commands such as `deploy` before they sign a plan.
  */
 export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafted): void {
   const down = draft.down.length === 0 ? [] : [alreadyDown(plan, draft.down)]

@@ -51,7 +51,7 @@ export async function undo(context: Context, { app, to, export: output, ...flags
     context.hint(
       `Generation ${generation} redeployed the same image (${image.version}), so a new rollout will go back to ${imageName(earlier)}.`,
     )
-  const prepare = (hosts: number) => paceOf(status, view?.pace, hosts)
+  const prepare = (hosts: number) => optionsForUndo(status, view?.pace, hosts)
   return byPlan(
     context,
     signer,
@@ -133,7 +133,7 @@ async function findRepeat(
  * Returns the options for a plan that undoes a rollout. The plan reuses that rollout's limits but, like an undo order,
  * skips canaries, waves and windows.
  */
-function paceOf(
+function optionsForUndo(
   { repeat, strategy }: RolloutStatusView,
   deployed: AppView['pace'] | undefined,
   hosts: number,

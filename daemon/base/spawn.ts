@@ -87,7 +87,10 @@ function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
 function changeUser({ account, noNewPrivileges, lowPorts }: Launch): string[] {
   if (account === undefined) return []
   return [
-    ...[SETPRIV, `--reuid=${account.uid}`, `--regid=${account.gid}`, '--clear-groups'],
+    SETPRIV,
+    `--reuid=${account.uid}`,
+    `--regid=${account.gid}`,
+    '--clear-groups',
     ...(noNewPrivileges === true ? ['--no-new-privs'] : []),
     ...(lowPorts === true ? ['--inh-caps=+net_bind_service', '--ambient-caps=+net_bind_service'] : []),
     '--',

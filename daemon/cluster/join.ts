@@ -198,7 +198,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       onDocument: documents.apply,
       onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
-    const index = indexOf(members)
+    const index = indexLookup(members)
     directory.attach(withOwnUpdates(withIndexAndNames(members, index, names)), index)
     try {
       await startServices(members, labels.group)
@@ -255,7 +255,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
 }
 
 /** Builds the member index for the rest of the daemon, listing real addresses before container bridge addresses. */
-const indexOf = (members: Members): (() => MemberIndex) =>
+const indexLookup = (members: Members): (() => MemberIndex) =>
   followMembers({
     changes: members.changes,
     find(node) {

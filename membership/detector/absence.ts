@@ -10,8 +10,8 @@ const STALE_AFTER_MS = 24 * 3_600_000
 /** Tracks how long this node has been out of touch, and resets its member list after a long absence. */
 export interface Absence {
   /**
-   * Records that this node is in contact with the fleet. An intermittent (often offline) node monitors no members, so
-   * it counts as in contact only while it has an open link.
+   * Records that this node is in contact with the fleet. An intermittent node monitors no members, so it counts as in
+   * contact only while it has an open link.
    */
   informed(now: Millis): void
   /** Whether this node has been out of contact so long that it may still list members that the fleet has forgotten. */

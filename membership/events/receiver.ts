@@ -40,7 +40,7 @@ export function createReceiver(
   const { order, buffer, revoked } = log
   const { vector } = order
   const { links } = sync
-  const paces = new Map<NodeId, EventRateLimiter>()
+  const throttles = new Map<NodeId, EventRateLimiter>()
   let askAt = Number.POSITIVE_INFINITY
 
   const lacking = (entries: readonly Have[]): Range[] =>
@@ -122,9 +122,9 @@ export function createReceiver(
         sync.soon(now, [peer])
         return 'excess'
       }
-      const pace = paces.get(event.node) ?? createEventRateLimiter()
-      paces.set(event.node, pace)
-      if (pace.take(now, event.payload.byteLength)) return 'news'
+      const throttle = throttles.get(event.node) ?? createEventRateLimiter()
+      throttles.set(event.node, throttle)
+      if (throttle.take(now, event.payload.byteLength)) return 'news'
       sync.soon(now, [peer])
       return 'excess'
     },
@@ -132,7 +132,7 @@ export function createReceiver(
     takeFrame,
     revoke(node) {
       revoked.add(node)
-      paces.delete(node)
+      throttles.delete(node)
       order.expel(node)
     },
     wake(now) {

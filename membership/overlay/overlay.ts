@@ -4,8 +4,8 @@ import { type Placement, placementOf, RINGS } from '../state/placement.ts'
 import { createRings, type Direction, type Rings, type Role } from './rings.ts'
 
 /**
- * A node is accepted as a member's observer (one of the nodes that monitor it) if it is at most this many positions
- * before the member on a hash ring. Nodes need this tolerance because their rings differ briefly after every change.
+ * A node is accepted as a member's observer if it is at most this many positions before the member on a hash ring.
+ * Nodes need this tolerance because their rings differ briefly after every change.
  */
 const OBSERVER_TOLERANCE = 2 * RINGS
 /** Up to this many live members, including this node, form a full mesh. */

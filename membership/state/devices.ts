@@ -1,5 +1,5 @@
-// An offline device (an intermittent member) cannot announce itself again, so online hosts keep the statements about it
-// across a restart or a suspend. All other members are learned again from peers.
+// An offline device cannot announce itself again, so online hosts keep the statements about it across a restart or a
+// suspend. All other members are learned again from peers.
 import type { NodeId } from '../../protocol/index.ts'
 import { encodeGossip } from './frames.ts'
 import type { Member, MemberStore } from './members.ts'

@@ -34,8 +34,7 @@ export const dismissalOf = (
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * Adds a dismissal (a force-leave statement), keeping one per incarnation of the member. Returns the same array if
- * nothing changes.
+ * Adds a dismissal, keeping one per incarnation of the member. Returns the same array if nothing changes.
  *
  * Above MAX_DISMISSALS, the lowest incarnations are kept, regardless of signer, since they may match the member's next
  * record. A flood of forged dismissals can therefore evict only those for incarnations that do not exist yet.

@@ -37,9 +37,7 @@ export const auditVerifiedSchema = z.object({
       first: counter,
       last: counter,
       entries: counter,
-      /**
-       * How many signed checkpoints (heads) the log was verified against, and how many members store such a checkpoint.
-       */
+      /** How many signed heads the log was verified against, and how many members store such a head. */
       heads: counter,
       witnesses: counter,
       problems: list(z.object({ entry: counter, problem: z.string() })),
@@ -63,7 +61,7 @@ export const auditPageSchema = z.object({
   fleet: fleetId,
   lines: list(z.string()),
   next: z.object({ entry: counter, line: counter }).nullable(),
-  /** The log checkpoints that the node signed, in base64url. Only on the first page. */
+  /** The log heads that the node signed, in base64url. Only on the first page. */
   heads: list(z.string()),
 })
 export type AuditPage = z.infer<typeof auditPageSchema>

@@ -238,8 +238,8 @@ export const draftSchema = z.object({
    */
   goesBackPast: z.string().optional(),
   /**
-   * Barriers (images that an upgrade must not skip) that have been dropped from the layer's history (`expired`) or soon
-   * will be. Each comes with the hosts whose fleetd is so old that they could skip it as a result.
+   * Barriers that have been dropped from the layer's history (`expired`) or soon will be. Each comes with the hosts
+   * whose fleetd is so old that they could skip it as a result.
    */
   expiringBarriers: list(z.object({ version: z.string(), expired: z.boolean(), hosts: list(label) })).optional(),
   /** Roster nodes that must wait because their other layers do not yet meet the image's requirements. */
@@ -358,7 +358,7 @@ export const recoveryDraftSchema = z.object({
   silent: list(z.object({ node: nodeId, reason: z.string() })),
   /**
    * True if no copy of the ledger survived. The desired images are then inferred from what the members run. The lists
-   * of denied images and of written-off (permanently excluded) hosts are lost.
+   * of denied images and of written-off hosts are lost.
    */
   rebuilt: z.boolean().optional(),
 })

@@ -51,7 +51,7 @@ export interface AuditReport {
   readonly last: number
   /** The number of intact entries. */
   readonly entries: number
-  /** The number of signed checkpoints (heads) that were compared with the log. */
+  /** The number of signed heads that were compared with the log. */
   readonly heads: number
   /** The problems in the order in which they were found, up to `MAX_PROBLEMS`. */
   readonly problems: readonly AuditProblem[]
@@ -150,7 +150,7 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
       if (broken.length > 0) report(end + 1, DAMAGED)
       if (first !== undefined && first.seq > 1 && trimmed.get(first.seq - 1) !== first.previous)
         report(1, `${span(1, first.seq - 1)} missing, and no log-trimmed entry accounts for the gap`)
-      // Report a truncation only once, using the newest signed checkpoint (head) that points past the end of the log.
+      // Report a truncation only once, using the newest signed head that points past the end of the log.
       const beyond = heads.filter(head => head.seq > end).sort((a, b) => b.seq - a.seq)[0]
       if (beyond !== undefined && beyond.seq > end + broken.length)
         report(

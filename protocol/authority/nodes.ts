@@ -110,8 +110,8 @@ export const openEvent = (authority: Authority, bytes: Uint8Array): Statement<Fl
   openOwn(EVENT, authority, bytes)
 
 /**
- * Verifies a force-leave statement (a dismissal), which an operator or an unrevoked node must have signed. The
- * membership state machine decides whether it takes effect.
+ * Verifies a dismissal, which an operator or an unrevoked node must have signed. The membership state machine decides
+ * whether it takes effect.
  */
 export function openDismissal(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Dismissal> {
   const dismissal = open(DISMISSAL, authority.fleet, bytes)
@@ -130,7 +130,7 @@ export const openAnswer = (authority: Authority, bytes: Uint8Array, now: Millis)
   openTimely(ANSWER, authority, bytes, now)
 
 /**
- * Verifies a signed checkpoint of a node's audit log. Those of revoked nodes are accepted too, so that their logs stay
+ * Verifies a signed head of a node's audit log. Those of revoked nodes are accepted too, so that their logs stay
  * verifiable.
  */
 export function openAuditHead(authority: Authority, bytes: Uint8Array, now: Millis): Statement<AuditHead> {

@@ -74,7 +74,7 @@ export function describeMissing({ image, holders }: MissingImage): { problem: st
 }
 
 /** The voters that cannot vote, each with the cause. */
-export const silentVoters = ({ voters }: GroupVoters): string[] =>
+export const nonVoting = ({ voters }: GroupVoters): string[] =>
   voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
 
 /**
@@ -88,7 +88,7 @@ export function quorumLoss(lost: GroupVoters): string {
   if (lost.offline === true) return 'this device is offline, so its information about other hosts may be out of date'
   if (lost.cutOff === true)
     return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
-  const silent = silentVoters(lost)
+  const silent = nonVoting(lost)
   const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
   if (lost.mayBePartitioned === true)
     return `group ${lost.group} cannot be updated from here, and this host may be on the minority side of a network partition: ${count} cannot be reached: ${silent.join(', ')}`

@@ -244,9 +244,7 @@ export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: plan
 export const orderSchema = z
   .object({
     group: label,
-    /**
-     * The generation (sequence number) of the rollout that this command applies to, or 0 if the group has had none yet.
-     */
+    /** The generation of the rollout that this command applies to, or 0 if the group has had none yet. */
     generation: z.number().int().min(0),
     verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off', 'readmit']),
     /** The node to write off or readmit. */

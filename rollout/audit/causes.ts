@@ -11,8 +11,8 @@ export interface Cause {
 const TAINT_KINDS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
 
 /**
- * Finds the audit entries that explain each layer's image and each taint (a mark that forces a reinstall). An update's
- * entries name its permit and plan, and the plan's entry names the signers and their reason.
+ * Finds the audit entries that explain each layer's image and each taint. An update's entries name its permit and plan,
+ * and the plan's entry names the signers and their reason.
  */
 export function causesOf(entries: readonly AuditEntry[], layers: readonly string[]): Cause[] {
   return [

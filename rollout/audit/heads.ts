@@ -1,17 +1,14 @@
 import { type AuditTail, type Digest, LIMITS, type Millis } from '../../protocol/index.ts'
 
-/** A stored head (signed checkpoint) of another node's audit log. */
+/** A stored head of another node's audit log. */
 export interface StoredHead extends AuditTail {
   readonly epoch: number
   readonly at: Millis
-  /** The checkpoint as its node signed it: an encoded AUDIT_HEAD statement. */
+  /** The head as its node signed it: an encoded AUDIT_HEAD statement. */
   readonly bytes: Uint8Array
 }
 
-/**
- * The stored heads (signed checkpoints) of one node's audit log: the consistent ones, oldest first, and those that
- * contradict them.
- */
+/** The stored heads of one node's audit log: the consistent ones, oldest first, and those that contradict them. */
 export interface HeadList {
   readonly heads: readonly StoredHead[]
   /**
@@ -23,18 +20,18 @@ export interface HeadList {
 export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
 
 /**
- * The maximum number of contradictory audit log checkpoints stored per node, so that no node can fill its peers' disks.
+ * The maximum number of contradictory audit log heads stored per node, so that no node can fill its peers' disks.
  * One is enough to prove that the log was rewritten or restored from an old copy.
  */
 const MAX_CONFLICTS = 4
 
 /**
- * How a head (a node's signed latest audit log position) compares with those stored. `news`: the newest so far.
- * `known`: a duplicate or an older one. `conflict`: it contradicts a stored head.
+ * How a head compares with those stored. `news`: the newest so far. `known`: a duplicate or an older one. `conflict`:
+ * it contradicts a stored head.
  */
 export type HeadVerdict = 'news' | 'known' | 'conflict'
 
-/** Adds a signed checkpoint to those stored for one node's audit log. Pure: the caller stores the returned list. */
+/** Adds a signed head to those stored for one node's audit log. Pure: the caller stores the returned list. */
 export function takeHead(list: HeadList, head: StoredHead): { readonly list: HeadList; readonly taken: HeadVerdict } {
   const same = (other: StoredHead): boolean => other.seq === head.seq && other.hash === head.hash
   if (list.heads.some(same) || list.conflicts.some(same)) return { list, taken: 'known' }
@@ -74,6 +71,6 @@ function thin(heads: readonly StoredHead[]): readonly StoredHead[] {
   return heads.filter((_, at) => at !== drop)
 }
 
-/** Returns all stored checkpoints (heads) of a node's audit log, including conflicting ones, for verifying that log. */
+/** Returns all stored heads of a node's audit log, including conflicting ones, for verifying that log. */
 export const allHeads = (list: HeadList): { seq: number; hash: Digest; at: Millis }[] =>
   [...list.heads, ...list.conflicts].map(({ seq, hash, at }) => ({ seq, hash, at }))

@@ -98,7 +98,7 @@ export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; rea
   return { before: Buffer.concat([magicOf(base === undefined ? 1 : 2), ...pieces]), chunks }
 }
 
-/** Encodes one patch window (a batch of compressed chunks) as a frame of a format 2 bundle. */
+/** Encodes one patch window as a frame of a format 2 bundle. */
 export const windowFrame = (window: PatchWindow): Uint8Array => frameOf('w', encodeWindow(window))
 
 function frameOf(letter: Letter, content: Uint8Array): Uint8Array {

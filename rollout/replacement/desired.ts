@@ -61,8 +61,8 @@ const selects = (host: HostLabels, select: Selector | null): boolean => select !
 
 /**
  * Decides whether a layer should switch images, stop, or stay as it is. Every member derives the answer from the ledger
- * value, even a member that joined late or missed rollouts. A plan's host list (its roster) only sets the order of
- * updates within a rollout: see target.ts.
+ * value, even a member that joined late or missed rollouts. A plan's roster only sets the order of updates within a
+ * rollout: see target.ts.
  */
 export function desiredImage(given: DesiredInput): Desired {
   const input = { ...given, value: settled(given.app) }
@@ -209,8 +209,8 @@ export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
   scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
- * Returns the image to look up in the plan's `lineage` (its list of earlier images), normally the host's current image.
- * An image whose rollout never completed is in no such list, so its predecessor is returned instead.
+ * Returns the image to look up in the plan's `lineage`, normally the host's current image. An image whose rollout never
+ * completed is in no such list, so its predecessor is returned instead.
  */
 export function positionOf({ app, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current

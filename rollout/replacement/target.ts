@@ -26,7 +26,7 @@ export interface ReplacementTarget {
   readonly generation: number
   readonly image: Digest
   readonly version: string
-  /** Whether the image is a required intermediate step (a barrier) on the way to the plan's image. */
+  /** Whether the image is a barrier on the way to the plan's image. */
   readonly passing: boolean
   readonly kind: 'replace' | 'revert' | 'renew'
   /**

@@ -39,7 +39,7 @@ export interface ReplaceIntent {
    * `renew`, whatever this intent's `kind` is.
    */
   readonly converges?: true
-  /** Set if `to` is a required intermediate image (a barrier). The next step needs a new permit. */
+  /** Set if `to` is a barrier. The next step needs a new permit. */
   readonly passing?: true
   /** Set if the new image (`to`) is irreversible, so the node does not roll back even if the update fails. */
   readonly oneWay?: true
@@ -127,8 +127,8 @@ export interface Reinstall {
   /** Whether an operator set the taint. If so, the reinstall needs no separate consent, even in a protected group. */
   readonly ordered: boolean
   /**
-   * Whether to reinstall the slot now. False until an operator's hotfix (a temporary manual edit) expires, though a
-   * rollout still replaces the slot.
+   * Whether to reinstall the slot now. False until an operator's hotfix expires, though a rollout still replaces the
+   * slot.
    */
   readonly due: boolean
   /** The run settings have changed, and the new ones are not applied yet. */
@@ -285,7 +285,7 @@ export type ReplacementEffect =
       readonly reason: string
       readonly inconclusive?: true
     }
-  /** Leave the fleet and terminate this host after the handover. Reply only on failure, with `retire-failed`. */
+  /** Leave the fleet and terminate this host, which has been replaced. Reply only on failure, with `retire-failed`. */
   | { readonly type: 'retire' }
   /** Report to the ledger that this node already runs the target image. */
   | { readonly type: 'already'; readonly generation: number; readonly image: Digest }

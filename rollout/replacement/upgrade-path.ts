@@ -1,9 +1,9 @@
 import { barriersAhead, type Digest, INSTALLED_SYSTEM, type Plan } from '../../protocol/index.ts'
 
 /**
- * Returns the next image on a node's upgrade path: the first barrier (required intermediate image) after its current
- * image, or else the plan's image. A node on an unknown image passes through every barrier. A node with an empty slot
- * has no state to migrate, and skips all barriers.
+ * Returns the next image on a node's upgrade path: the first barrier after its current image, or else the plan's image.
+ * A node on an unknown image passes through every barrier. A node with an empty slot has no state to migrate, and skips
+ * all barriers.
  */
 export function nextOnUpgradePath(
   plan: Pick<Plan, 'image' | 'version' | 'lineage' | 'milestones'>,

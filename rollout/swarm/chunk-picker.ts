@@ -218,8 +218,7 @@ export function createChunkPicker(init: {
       let first = best.index
       let last = best.index
       let bytes = chunks[best.index]!.length
-      // Near the end of a download, fewer segments (groups of consecutive chunks) remain than there are peers, so stop
-      // requesting whole segments.
+      // Near the end of a download, fewer segments remain than there are peers, so stop requesting whole segments.
       const inSegments = mode.inBulk && !isEnding
       const fits = (index: number, beside: number): boolean => {
         if (chunks[index] === undefined || !missing.has(index)) return false

@@ -111,8 +111,7 @@ export function createInputHandler(
         for (const index of input.indexes) picker.given(now, index)
         const declined = [...new Set(input.indexes)].filter(index => peer.asked.get(index)?.firstCopy === true)
         for (const index of declined) requests.withdraw(input.peer, peer, index)
-        // Cancel explicitly, so that both ends free the hashes of similar local data (delta hints) sent with the
-        // request.
+        // Cancel explicitly, so that both ends free the delta hints sent with the request.
         if (declined.length > 0) output.effects.push({ type: 'cancel', peer: input.peer, indexes: declined })
         return
       }

@@ -12,8 +12,8 @@ import type { SwarmInit, SwarmPeer } from './types.ts'
  */
 const SEED_BOOST_WINDOWS = 8
 /**
- * The delay before doubling the request window for a seed (a peer with the whole image). Doubling the window at once
- * would slow other downloaders' handshakes.
+ * The delay before doubling the request window for a seed. Doubling the window at once would slow other downloaders'
+ * handshakes.
  */
 const SEED_BOOST_DELAY_MS = 2_000
 /**
@@ -37,8 +37,7 @@ const HALF_LIFE_MS = 1_000
  */
 const BULK_BYTES = 2 * 1024 * 1024
 /**
- * On a fast link, a new download requests whole segments (runs of chunks) for this long, even if it has received less
- * than BULK_BYTES.
+ * On a fast link, a new download requests whole segments for this long, even if it has received less than BULK_BYTES.
  */
 const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
@@ -53,10 +52,7 @@ const OVERDUE_MS = 30_000
  * once this much of it is free, because handling a request costs about as much CPU time as handling a chunk.
  */
 const BATCH_BYTES = 1024 * 1024
-/**
- * How long an idle node waits for another downloader to fetch a chunk before it asks a seed (a peer with the whole
- * image) directly.
- */
+/** How long an idle node waits for another downloader to fetch a chunk before it asks a seed directly. */
 const DEFER_MS = 300
 /** After waiting DEFER_MS in vain, the node requests chunks for this long without leaving any to other downloaders. */
 const EAGER_MS = 1_000

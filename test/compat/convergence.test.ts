@@ -15,7 +15,9 @@ afterEach(() => box.close())
 
 test('an upgraded host takes part in rollouts while the other voters still run fleetd 0.1', async () => {
   const hosts = await box.fleet(3, at => ({
-    ...{ program: OLD_FLEETD, group: 'web', flags: ['--tag', `place=${at}`] },
+    program: OLD_FLEETD,
+    group: 'web',
+    flags: ['--tag', `place=${at}`],
     layers: appLayer(box, `n${at}`),
   }))
   const old = operator(OLD_FLEETCTL, box, hosts[0]!)

@@ -38,7 +38,11 @@ beforeAll(async () => {
   box = await sandbox()
   const start = (name: string, program: string, token?: string): Promise<Daemon> =>
     box.start({
-      ...{ name, program, group: 'web', zone: name, layers: appLayer(box, name) },
+      name,
+      program,
+      group: 'web',
+      zone: name,
+      layers: appLayer(box, name),
       ...(token === undefined ? { init: true } : { join: [token] }),
     })
   const invite = async (age: Age): Promise<string> => (await ctlOf(age, age).json<{ token: string }>('invite')).token

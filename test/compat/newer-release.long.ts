@@ -44,7 +44,8 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   }
   await bundleDaemon(program, replaced, '9.0.0')
   const hosts = await box.fleet(3, at => ({
-    ...{ group: 'web', layers: appLayer(box, `n${at}`) },
+    group: 'web',
+    layers: appLayer(box, `n${at}`),
     ...(at === 0 ? { program } : {}),
   }))
   const [viaNewer, ctl, other] = hosts.map(host => operator(FLEETCTL, box, host)) as [Operator, Operator, Operator]
@@ -74,7 +75,10 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   await ctl.json(...rolloutOf('v1', '--strategy', 'at-once'))
   const [newer] = await membersThat(ctl, 1, ({ layers }) => String(layers[0]?.state) === 'serving')
   expect(newer).toMatchObject({
-    ...{ name: 'n0', status: 'alive', class: 'edge', version: '9.0.0' },
+    name: 'n0',
+    status: 'alive',
+    class: 'edge',
+    version: '9.0.0',
     layers: [{ version: 'shop:v1', health: 'unknown' }],
     services: [{ name: 'feed', protocol: 'quic' }],
   })
@@ -95,7 +99,8 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
 
   // The current fleetctl must preserve unknown fields when it edits a policy.
   const extended = await asNewer(POLICY, grant('shop'), body => ({
-    ...{ ...body, retention: { days: 30 } },
+    ...body,
+    retention: { days: 30 },
     groups: { '*': { ...body.groups['*'], spread: 'racks' } },
     deployers: body.deployers!.map(each => ({ ...each, expires: 2031 })),
   }))
@@ -107,7 +112,9 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   await expect
     .poll(() => policyAt(viaNewer), POLL)
     .toMatchObject({
-      ...{ version: 3, signedOrders: true, retention: { days: 30 } },
+      version: 3,
+      signedOrders: true,
+      retention: { days: 30 },
       groups: { '*': { spread: 'racks' } },
       deployers: [{ apps: ['shop'], expires: 2031 }],
     })

@@ -13,7 +13,8 @@ afterEach(() => box.close())
 
 test('a non-voting 0.1 member can start, pause and undo a rollout, and be drained', async () => {
   const [, member] = await box.fleet(2, at => ({
-    ...{ program: at === 0 ? FLEETD : OLD_FLEETD, group: 'web' },
+    program: at === 0 ? FLEETD : OLD_FLEETD,
+    group: 'web',
     layers: appLayer(box, `n${at}`),
   }))
   const old = operator(OLD_FLEETCTL, box, member!)

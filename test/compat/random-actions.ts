@@ -30,9 +30,14 @@ function randomTerms(random: Random, layer: string, generation: number, previous
   const pick = picker(random)
   const roster = NODES.slice(0, pick(3, 4))
   return {
-    ...{ layer, generation, previous },
-    ...{ image: image(`v${random.int(8)}`), force: pick(true, false), roster },
-    ...{ maxUnavailable: pick(1, 2), maxFailed: pick(1, 2) },
+    layer,
+    generation,
+    previous,
+    image: image(`v${random.int(8)}`),
+    force: pick(true, false),
+    roster,
+    maxUnavailable: pick(1, 2),
+    maxFailed: pick(1, 2),
     ...pick<Partial<Plan>>(
       {},
       { canary: 1 },

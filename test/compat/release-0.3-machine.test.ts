@@ -33,7 +33,8 @@ describe.skipIf(lacks(...MOUNTS))('a machine that fleetd 0.3 has updated', () =>
     expect
       .poll(async () => (await membersAt(ops)).find(({ name }) => name === machine.name), POLL)
       .toMatchObject({
-        ...{ status: 'alive', health: 'passing' },
+        status: 'alive',
+        health: 'passing',
         layers: [`os:${system}`, 'shop:v1'].map(version => ({ version, state: 'running' })),
       })
 

@@ -31,7 +31,9 @@ const JOBS = { report: { command: 'echo reporting', schedule: '*/5 * * * * *' } 
 const APPS = {
   db: {
     run: { command: KEEPS_DATA, secrets: ['PASSWORD'], ...(IS_ROOT && { user: DB_USER }) },
-    ...{ placement: { replicas: 1 }, preDeploy: 'echo migrating', jobs: JOBS },
+    placement: { replicas: 1 },
+    preDeploy: 'echo migrating',
+    jobs: JOBS,
   },
   /** A deployer's app. It names no user. app-users.test.ts covers one that shares `nobody` with another app. */
   blog: { run: { command: KEEPS_DATA } },
@@ -72,8 +74,10 @@ const startsFile = ({ dir }: Daemon, app: App): string => join(dir, 'data', app,
 function startsOf(host: Daemon, app: App) {
   const text = existsSync(startsFile(host, app)) ? readFileSync(startsFile(host, app), 'utf8') : ''
   return [...text.matchAll(/^(\d+) (\d+) (\S+) (.*)$/gm)].map(([, pid, uid, version, secret]) => ({
-    ...{ pid: Number(pid), uid: Number(uid) },
-    ...{ version, secret },
+    pid: Number(pid),
+    uid: Number(uid),
+    version,
+    secret,
   }))
 }
 
@@ -126,7 +130,11 @@ async function storedState(host: Daemon): Promise<object> {
     ledger: { generation, plan, targets, voters: voters.map(({ name }) => name) },
     history: await getJson(host, '/v1/rollouts/web/history'),
     apps: apps.map(({ app, target, earlier, placement, assigned, hosts }) => ({
-      ...{ app, target, earlier, placement, assigned },
+      app,
+      target,
+      earlier,
+      placement,
+      assigned,
       hosts: hosts.map(({ name, digest }) => ({ name, digest })),
     })),
     migrations: (await jobsOf(host, 'db')).find(({ job }) => job === 'preDeploy'),

@@ -107,7 +107,10 @@ export const serves =
 /** Writes a project for `fleetctl deploy`, and returns its directory. */
 export function writeRelease(box: Sandbox, name: string, rollout: Record<string, unknown> = {}): string {
   const file = {
-    ...{ name, group: 'web', source: '.', run: { command: ['sleep', '3600'], stopTimeout: '1s' } },
+    name,
+    group: 'web',
+    source: '.',
+    run: { command: ['sleep', '3600'], stopTimeout: '1s' },
     rollout: { minHealthy: '100ms', ...rollout },
   }
   return writeApp(box, name, { 'deploy.yaml': stringify(file) })

@@ -58,8 +58,12 @@ export async function openLab(): Promise<Lab> {
   host.run('sh', '-ec', `ip link add br0 type bridge; ip addr add ${OPERATOR_ADDRESS}/24 dev br0; ip link set br0 up`)
   const box = await sandbox()
   const ops = await box.start({
-    ...{ name: 'ops', group: 'ops', init: true },
-    ...{ within: host.within, listen: [`${OPERATOR_ADDRESS}:7946`], flags: ['--profile', 'lan'] },
+    name: 'ops',
+    group: 'ops',
+    init: true,
+    within: host.within,
+    listen: [`${OPERATOR_ADDRESS}:7946`],
+    flags: ['--profile', 'lan'],
   })
   mkdirSync(LOGS, { recursive: true })
   const vms: Vm[] = []

@@ -125,7 +125,12 @@ async function busy(box: Sandbox): Promise<BusyFleet> {
     { seconds: 90 },
   )
   return {
-    ...{ box, first, daemons, fixed, failed, evidence },
+    box,
+    first,
+    daemons,
+    fixed,
+    failed,
+    evidence,
     draining: status.permits[0]!.name,
     release: () => rmSync(held, { force: true }),
   }

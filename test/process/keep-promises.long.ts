@@ -23,7 +23,10 @@ beforeAll(async () => {
     mount: { exec: `test -e ${dir}/mounted`, ...look, repair: `echo mounting; touch ${dir}/mounted` },
     // Only a restart of the program satisfies this promise.
     orders: {
-      ...{ exec: `test -e ${dir}/fresh`, ...look, layer: 'app', replace: true },
+      exec: `test -e ${dir}/fresh`,
+      ...look,
+      layer: 'app',
+      replace: true,
       repair: { run: 'echo no use; exit 1', attempts: 1, backoff: '100ms' },
     },
     backup: { ttl: '1h' },

@@ -58,7 +58,10 @@ async function keptHead(node: string): Promise<number> {
 function submit(daemon: Daemon, statement: Uint8Array): Promise<{ status: number; detail: string }> {
   return new Promise((done, fail) => {
     const asked = request({
-      ...{ socketPath: daemon.socket, method: 'POST', path: '/v1/rollouts', agent: false },
+      socketPath: daemon.socket,
+      method: 'POST',
+      path: '/v1/rollouts',
+      agent: false,
       headers: { 'content-type': 'application/json' },
     })
     asked.once('error', fail)
@@ -98,9 +101,22 @@ describe('the audit log', () => {
     const operator = await operatorKey()
     const image = await shop.status()
     const plan: Plan = {
-      ...{ ...NO_GATES, group: 'web', generation: 3, layer: 'app', image: image.image!.digest, version: 'shop:v2' },
-      ...{ previous: image.target, roster: await rosterOf(), strategy: 'rolling', canary: 0, maxUnavailable: 1 },
-      ...{ minHealthy: 100, deadline: 10_000, maxFailed: 1, notAfter: (Date.now() + 600_000) as Millis, force: false },
+      ...NO_GATES,
+      group: 'web',
+      generation: 3,
+      layer: 'app',
+      image: image.image!.digest,
+      version: 'shop:v2',
+      previous: image.target,
+      roster: await rosterOf(),
+      strategy: 'rolling',
+      canary: 0,
+      maxUnavailable: 1,
+      minHealthy: 100,
+      deadline: 10_000,
+      maxFailed: 1,
+      notAfter: (Date.now() + 600_000) as Millis,
+      force: false,
       reason: 'not this one',
     }
     const made = (change: Partial<Plan>, key: KeyPair) =>
@@ -119,7 +135,9 @@ describe('the audit log', () => {
       for (const [what, bytes, reason] of cases) {
         const answer = await submit(daemon, bytes)
         expect({ what, ok: answer.status < 400, detail: answer.detail }).toEqual({
-          ...{ what, ok: false, detail: expect.stringMatching(reason) },
+          what,
+          ok: false,
+          detail: expect.stringMatching(reason),
         })
         const { entries } = await audit(daemon, '--kind', 'plan-refused')
         expect(entries.at(-1)?.text).toMatch(reason)

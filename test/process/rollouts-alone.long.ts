@@ -37,11 +37,9 @@ test('an online device applies a locally coordinated plan, and rolls it back on 
 test('an offline device rolls back a failed image, and reports it after reconnecting', async () => {
   await at.ship.json('image', 'import', await at.atSea('v3'))
   expect(await at.reaches(at.ship, 'rolled-back')).toMatchObject({
-    ...{
-      generation: 3,
-      failed: 0,
-      reason: expect.stringContaining('cut off from its peers, and not healthy within 5 s'),
-    },
+    generation: 3,
+    failed: 0,
+    reason: expect.stringContaining('cut off from its peers, and not healthy within 5 s'),
   })
   await at.shows(at.ship, 'nav:v1')
   await at.inPort()

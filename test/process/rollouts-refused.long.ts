@@ -82,7 +82,10 @@ const ledger = (): Promise<LedgerView> => honest[0]!.json<LedgerView>('ledger', 
 const signed = (body: Partial<Plan>, ...keys: KeyPair[]): Uint8Array => {
   const plan: Plan = {
     ...good,
-    ...{ generation: good.generation + 1, previous: good.image, force: true, reason: `${Math.random()}` },
+    generation: good.generation + 1,
+    previous: good.image,
+    force: true,
+    reason: `${Math.random()}`,
     ...body,
   }
   return sign(PLAN, fleet, Date.now() as Millis, plan, keys.length > 0 ? keys : [operator]).bytes

@@ -65,7 +65,11 @@ describe('an audit log', () => {
     const long = '\u0001'.repeat(5_000)
     const detail = Object.fromEntries(Array.from({ length: 20 }, (_, index) => [`${index}${long}`, long]))
     const { line } = nextEntry({ seq: 0, hash: auditGenesis(node) }, 1 as Millis, {
-      ...{ kind: 'taint', subject: long, by: long, text: long, detail },
+      kind: 'taint',
+      subject: long,
+      by: long,
+      text: long,
+      detail,
     })
     expect(line.length).toBeLessThan(MAX_AUDIT_LINE_BYTES)
     expect(readLine(line).entry?.text).toHaveLength(1_024)
@@ -114,7 +118,10 @@ describe('an audit log', () => {
       { entry: 1, problem: 'entries 1 to 2 are missing, and no log-trimmed entry accounts for the gap' },
     ])
     const said = nextEntry(heads[3]!, 5 as Millis, {
-      ...{ kind: 'log-trimmed', subject: '', by: '', text: 'let go' },
+      kind: 'log-trimmed',
+      subject: '',
+      by: '',
+      text: 'let go',
       detail: { from: '1', to: '2', hash: heads[1]!.hash },
     })
     expect(examine([...lines.slice(2), said.line], heads)).toMatchObject({ first: 3, last: 5, problems: [] })

@@ -21,7 +21,14 @@ const [ASKING, TELLING, REPLACING] = [20, 30, 3_000]
 /** Returns the seconds until the last host gets its permit. The first `away` roster hosts never request a permit. */
 function lastPermit(hosts: number, away: number, budget: number): number {
   const plan = planOf({
-    ...{ hosts, k: budget, canary: 0, maxFailed: 1, generation: 1, image: V2, previous: V1, force: false },
+    hosts,
+    k: budget,
+    canary: 0,
+    maxFailed: 1,
+    generation: 1,
+    image: V2,
+    previous: V1,
+    force: false,
     minHealthy: 1_000,
   })
   const { group, layer, roster } = plan.body
@@ -40,7 +47,12 @@ function lastPermit(hosts: number, away: number, budget: number): number {
 
   for (const [at, node] of roster.slice(away).entries()) {
     const machine = createReplacement({
-      ...{ node, layer, current: V1, intent: null, reinstall: null, random: seededRandom(at + 1) },
+      node,
+      layer,
+      current: V1,
+      intent: null,
+      reinstall: null,
+      random: seededRandom(at + 1),
     })
     let wakes = 0
     const input = (next: ReplacementInput): void => {

@@ -116,7 +116,10 @@ test.runIf(SWEEP)(
       const wronged: string[] = []
       let healed = false
       const world = createWorld({
-        ...{ seed, nodes: 60, profile: lan(), healthReport: 'synced' },
+        seed,
+        nodes: 60,
+        profile: lan(),
+        healthReport: 'synced',
         onEvent(host, of, event) {
           if (healed && event === 'failed' && host.index < 30 === of.index < 30)
             wronged.push(`${of.index} at ${host.index}`)

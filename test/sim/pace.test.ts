@@ -30,7 +30,7 @@ const CHUNK = 80_000
  * `packed` is the compression ratio. After sending a compressed chunk, a sender gets no request for one second.
  */
 function run(
-  pace: CongestionControl<number>,
+  control: CongestionControl<number>,
   { rate, roundTrip, burst }: Link,
   total: number,
   { mute = 0, packed = 1 } = {},
@@ -79,10 +79,10 @@ function run(
       at(linkFree + roundTrip / 2, () => {
         came += size
         sender.due -= size
-        pace.came(clock(), sender.id, size)
+        control.came(clock(), sender.id, size)
         if (sender.due === 0 && packed < 1) {
           Object.assign(sender, { wants: 0, restsUntil: now + 1_000 })
-          pace.settled(sender.id)
+          control.settled(sender.id)
         }
         share()
       })
@@ -95,9 +95,9 @@ function run(
         Object.assign(sender, { wants: CHUNK, due, unsent: due, since: clock() })
       }
     const waiting = senders.filter(({ wants }) => wants > 0)
-    const given = pace.free(clock())
+    const given = control.free(clock())
       ? new Map(waiting.map(({ id, wants }) => [id, wants]))
-      : pace.grant(
+      : control.grant(
           clock(),
           waiting.map(({ id, since, wants }) => ({ id, since, bytes: wants })),
         )
@@ -118,7 +118,7 @@ function run(
     what()
     if (now > 3_600_000) throw new Error('an hour has passed')
   }
-  return { took: now, longest, free: pace.free(clock()) }
+  return { took: now, longest, free: control.free(clock()) }
 }
 
 /** Disables congestion control: senders reply without waiting for credit. */
@@ -168,14 +168,14 @@ test('saturates a slow link even when chunks compress to a tenth of their size',
 })
 
 test('detects that a fast link has become slow', () => {
-  const pace = createCongestionControl<number>()
-  run(pace, { rate: 125_000, roundTrip: 1, burst: 0 }, 2 ** 20)
+  const control = createCongestionControl<number>()
+  run(control, { rate: 125_000, roundTrip: 1, burst: 0 }, 2 ** 20)
   let now = 60_000
   for (let second = 0; second < 3; second++) {
     now += 1_000
-    pace.heard(millis(now), 10_000, true)
+    control.heard(millis(now), 10_000, true)
   }
-  expect(pace.free(millis(now))).toBe(false)
+  expect(control.free(millis(now))).toBe(false)
 })
 
 test.each([
@@ -183,7 +183,7 @@ test.each([
   ['one at 10 KB/s beside one at 100', [10, 100]],
   ['three at 5 KB/s beside one at 300', [5, 5, 5, 300]],
 ])('combines the bandwidth of slow senders: %s', (_, rates) => {
-  const pace = createCongestionControl<number>()
+  const control = createCongestionControl<number>()
   const senders = rates.map((rate, id) => ({ id, rate, allowed: 0 }))
   let came = 0
   // Each sender uses its credit at its own rate. The link is not the bottleneck.
@@ -193,10 +193,10 @@ test.each([
       if (bytes === 0) continue
       sender.allowed -= bytes
       came += bytes
-      pace.came(millis(now), sender.id, bytes)
+      control.came(millis(now), sender.id, bytes)
     }
     const wants = senders.map(({ id, allowed }) => ({ id, since: millis(id), bytes: 500_000 - allowed }))
-    for (const [id, bytes] of pace.grant(millis(now), wants)) senders[id]!.allowed += bytes
+    for (const [id, bytes] of control.grant(millis(now), wants)) senders[id]!.allowed += bytes
   }
   expect(came).toBeGreaterThan(0.8 * rates.reduce((sum, rate) => sum + rate) * 10_000)
 })
@@ -205,11 +205,12 @@ test.each([
   [700, false],
   [2_000, true],
 ])('provisionally treats a link of %i KB/s as fast, and reassesses it after four seconds', (rate, isFast) => {
-  const pace = createCongestionControl<number>()
-  const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 300_000)
+  const control = createCongestionControl<number>()
+  const { took, free } = run(control, { rate, roundTrip: 2, burst: 0 }, 300_000)
   expect(free).toBe(true)
-  for (let second = 1; second <= 4; second++) pace.heard(millis(Math.ceil(took) + 1_000 * second), 1_000 * rate, true)
-  expect(pace.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
+  for (let second = 1; second <= 4; second++)
+    control.heard(millis(Math.ceil(took) + 1_000 * second), 1_000 * rate, true)
+  expect(control.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
 })
 
 test("a traffic shaper's burst does not cause a 250 KB/s link to be classified as fast", () => {

@@ -49,8 +49,13 @@ test.each([250, 1_000])(
     const size = 8 * 2 ** 20
     for (const seed of SEEDS) {
       const { spread, finished } = runSwarm({
-        ...{ seed, receivers: 4, chunks: someChunks(4, size), rate, seedRate: RATE },
-        ...{ latency: 1, tellEvery: 100 },
+        seed,
+        receivers: 4,
+        chunks: someChunks(4, size),
+        rate,
+        seedRate: RATE,
+        latency: 1,
+        tellEvery: 100,
       })
       expect(spread / finished[0]!).toBeLessThanOrEqual(0.85)
     }
@@ -61,8 +66,13 @@ test('a receiver on a 40 times slower link at most doubles the download time of 
   const size = 32 * 2 ** 20
   for (const seed of SEEDS) {
     const { finished } = runSwarm({
-      ...{ seed, receivers: 4, chunks: someChunks(4, size), rate: RATE, lastRate: RATE / 40 },
-      ...{ latency: 1, tellEvery: 100 },
+      seed,
+      receivers: 4,
+      chunks: someChunks(4, size),
+      rate: RATE,
+      lastRate: RATE / 40,
+      latency: 1,
+      tellEvery: 100,
     })
     // The fast receivers need not wait for the slow one, because they can get the same chunks from other peers.
     expect((finished[2]! / size) * RATE).toBeLessThanOrEqual(2)
@@ -73,8 +83,13 @@ test('idle receivers do not delay other downloads', () => {
   const size = 32 * 2 ** 20
   for (const seed of SEEDS) {
     const { finished } = runSwarm({
-      ...{ seed, receivers: 7, chunks: someChunks(7, size), rate: RATE, idlers: 2 },
-      ...{ latency: 1, tellEvery: 100 },
+      seed,
+      receivers: 7,
+      chunks: someChunks(7, size),
+      rate: RATE,
+      idlers: 2,
+      latency: 1,
+      tellEvery: 100,
     })
     expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(1.15)
   }
@@ -121,7 +136,12 @@ test('a seed behind NAT uploads the image about once, because other sites fetch 
 describe('a partial mesh of 24 receivers with six neighbours each', () => {
   const size = 32 * 2 ** 20
   const world = {
-    ...{ seed: 1, receivers: 24, chunks: someChunks(1, size), rate: RATE, latency: 1, tellEvery: 100 },
+    seed: 1,
+    receivers: 24,
+    chunks: someChunks(1, size),
+    rate: RATE,
+    latency: 1,
+    tellEvery: 100,
     sees: (receiver: number, peer: number) => peer === 0 || [1, 4, 10, 14, 20, 23].includes(Math.abs(receiver - peer)),
   }
   test('the receivers hold every chunk between them once the seed has uploaded the image about once', () => {

@@ -1,4 +1,4 @@
-// Replaces each credential with a marker (a placeholder), so that no later step can write or print its value.
+// Replaces each credential with a marker, so that no later step can write or print its value.
 import { parseBoolean } from '../../../protocol/input/text.ts'
 
 /**

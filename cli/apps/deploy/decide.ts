@@ -5,7 +5,7 @@ import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
 import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
 import { changesBetween, describeChange } from './changes.ts'
-import { exportRefusal, paceForExport, preDeployRefusal } from './export.ts'
+import { exportRefusal, optionsForExport, preDeployRefusal } from './export.ts'
 import { type DeployOptions, type Facts, needsReadiness, type Progress, progressOf, type Readiness } from './facts.ts'
 import { type Host, hostNotes, hostRefusal, listed, rosterOf, takingPart } from './preflight.ts'
 import { digestOf, labelOf } from './release.ts'
@@ -29,11 +29,16 @@ export function decide(facts: Facts, options: DeployOptions): ChangeSet | Refusa
   if (error !== undefined) return { type: 'refusal', warnings, error }
 
   const { bundle } = options
-  const pace = bundle === undefined ? options.rollout : paceForExport(options.rollout, hosts)
-  const changes = progress === 'new' ? withRollout(facts, pace, readiness) : withoutRollout(facts, options, progress)
+  const rolloutOptions = bundle === undefined ? options.rollout : optionsForExport(options.rollout, hosts)
+  const changes =
+    progress === 'new' ? withRollout(facts, rolloutOptions, readiness) : withoutRollout(facts, options, progress)
   const operations: Operation[] = [{ type: 'publish', manifest, source }, ...changes.operations]
   if (bundle !== undefined)
-    operations.push({ type: 'export', release: { group, layer: release.layer, manifest, hosts, pace }, file: bundle })
+    operations.push({
+      type: 'export',
+      release: { group, layer: release.layer, manifest, hosts, rolloutOptions },
+      file: bundle,
+    })
   return withWarnings([...warnings, ...uncheckedWarnings(file, healthcheck)], { ...changes, operations })
 }
 
@@ -56,7 +61,7 @@ function bundleRefusal(
 ): FleetError | undefined {
   if (bundle === undefined) return undefined
   if (progress !== 'new') return exportRefusal(rollout, hosts, true)
-  return exportRefusal(rollout, hosts, false) ?? preDeployRefusal(facts, hosts, paceForExport(rollout, hosts))
+  return exportRefusal(rollout, hosts, false) ?? preDeployRefusal(facts, hosts, optionsForExport(rollout, hosts))
 }
 
 /** The change set for a release that is already deployed or being rolled out. */
@@ -86,14 +91,14 @@ function withoutRollout(facts: Facts, { rollout }: DeployOptions, progress: Excl
   return isPlacedAs(app, placement) ? unchanged : { ...unchanged, warnings: [kept] }
 }
 
-function withRollout(facts: Facts, pace: RolloutStartOptions, readiness: Readiness): ChangeSet {
+function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readiness: Readiness): ChangeSet {
   const { group, release, manifest, placement, defaultFailover } = facts
   const { hosts } = readiness
   // With `coordination: local`, each device updates independently. Count offline devices too, because they may receive
   // the plan later in an exported bundle file.
-  const isLocal = pace.coordination === 'local'
+  const isLocal = rolloutOptions.coordination === 'local'
   const count = plural((isLocal ? hosts : takingPart(hosts)).length, 'host')
-  const doing = pace.sign === undefined ? 'deploying' : 'planning to deploy'
+  const doing = rolloutOptions.sign === undefined ? 'deploying' : 'planning to deploy'
   const lines = [`${doing} ${labelOf(manifest)} to ${count} of group ${group}`, ...placementLines(facts)]
   const rollout = {
     action: 'deploy',
@@ -101,15 +106,15 @@ function withRollout(facts: Facts, pace: RolloutStartOptions, readiness: Readine
     layer: release.layer,
     image: digestOf(manifest),
     hosts: isLocal ? undefined : rosterOf(hosts),
-    superseded: facts.rights.signsAlone ? supersededBy(pace, hosts, facts) : undefined,
+    superseded: facts.rights.signsAlone ? supersededBy(rolloutOptions, hosts, facts) : undefined,
     placement,
     defaultFailover,
     onFailure: 'stop',
-    options: makesItsOwnCopy(facts, hosts, pace) ? { ...pace, copy: false } : pace,
+    options: makesItsOwnCopy(facts, hosts, rolloutOptions) ? { ...rolloutOptions, copy: false } : rolloutOptions,
   } as const
   return {
     type: 'changes',
-    warnings: deviceWarnings(facts, hosts, pace),
+    warnings: deviceWarnings(facts, hosts, rolloutOptions),
     summary: differencesOf(facts, readiness),
     operations: [
       { type: 'report', output: { json: identityOf(facts, true), lines } },
@@ -126,11 +131,11 @@ function withRollout(facts: Facts, pace: RolloutStartOptions, readiness: Readine
 function makesItsOwnCopy(
   { app, daemon }: Facts,
   [host, ...others]: readonly Host[],
-  pace: RolloutStartOptions,
+  rolloutOptions: RolloutStartOptions,
 ): boolean {
   if (app !== undefined || host === undefined || others.length > 0) return false
   if (host.leftOut !== undefined || host.intermittent) return false
-  return pace.detach !== true && pace.window === undefined && host.node !== daemon
+  return rolloutOptions.detach !== true && rolloutOptions.window === undefined && host.node !== daemon
 }
 
 /** Describes how the release differs from what the group runs. */

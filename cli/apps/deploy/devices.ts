@@ -1,4 +1,4 @@
-// Helpers for deploying to devices (hosts of class `intermittent`), where a rollout may wait weeks for offline hosts.
+// Helpers for deploying to devices, where a rollout may wait weeks for offline hosts.
 import type { AppHost } from '../../../protocol/index.ts'
 import type { Host } from './preflight.ts'
 

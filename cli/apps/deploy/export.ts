@@ -49,8 +49,8 @@ export async function assertExportable(
  * the hosts must share a limit on how many are down. The exported bundle can then carry the same plan that the online
  * devices follow.
  */
-export const paceForExport = (asked: RolloutStartOptions, hosts: readonly Host[]): RolloutStartOptions =>
-  goesLocal(asked, hosts) ? localPace(asked) : asked
+export const optionsForExport = (asked: RolloutStartOptions, hosts: readonly Host[]): RolloutStartOptions =>
+  goesLocal(asked, hosts) ? localOptions(asked) : asked
 
 function goesLocal(asked: RolloutStartOptions, hosts: readonly Host[]): boolean {
   const sharesBudget = asked.coordination === 'group' || SHARED.some(name => asked[name] !== undefined)
@@ -83,11 +83,11 @@ export function exportRefusal(
 export function preDeployRefusal(
   { app, manifest, release }: Facts,
   hosts: readonly Host[],
-  pace: RolloutStartOptions,
+  rolloutOptions: RolloutStartOptions,
 ): FleetError | undefined {
   if (release.run.preDeploy === undefined || app?.target?.digest === digestOf(manifest)) return undefined
   const areAllOffline = takingPart(hosts).some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
-  if (!areAllOffline && pace.coordination !== 'local') return undefined
+  if (!areAllOffline && rolloutOptions.coordination !== 'local') return undefined
   const why = areAllOffline ? 'no host of the app is online' : 'it cannot run with local coordination'
   return new FleetError(
     'refused',
@@ -95,7 +95,7 @@ export function preDeployRefusal(
   )
 }
 
-const localPace = (asked: RolloutStartOptions): RolloutStartOptions => ({
+const localOptions = (asked: RolloutStartOptions): RolloutStartOptions => ({
   expires: DEVICE_EXPIRY_MS,
   ...Object.fromEntries(Object.entries(asked).filter(([name]) => !SHARED.some(each => each === name))),
   coordination: 'local',
@@ -114,7 +114,7 @@ export interface Exported extends Pick<PlanScope, 'purpose'> {
   readonly layer: string
   readonly manifest: Manifest
   readonly hosts: readonly Host[]
-  readonly pace: RolloutStartOptions
+  readonly rolloutOptions: RolloutStartOptions
   /** When the release's plan expires, if the caller has just started it with `coordination: local`. */
   readonly expires?: number | undefined
 }
@@ -147,7 +147,7 @@ export async function exportRelease(
 async function startLocalPlan(
   context: Context,
   signer: Signer,
-  { group, layer, manifest, hosts, pace, purpose }: Exported,
+  { group, layer, manifest, hosts, rolloutOptions, purpose }: Exported,
   app: AppView | undefined,
 ): Promise<number> {
   const image = digestOf(manifest)
@@ -155,7 +155,7 @@ async function startLocalPlan(
     ({ digest, reachable, lastSeen, standing }) =>
       digest !== image && reachable && lastSeen === undefined && standing?.state !== 'unselected',
   )
-  if (pace.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
+  if (rolloutOptions.coordination !== 'local' && isUnderWay(app?.rollout ?? null) && waiting.length > 0)
     throw new FleetError(
       'conflict',
       `no bundle was written: a rollout is in progress, and exporting now would update ${listed(waiting.map(({ name }) => name))} without the max-unavailable limit; run the command with --export again once the rollout has updated them`,
@@ -170,7 +170,7 @@ async function startLocalPlan(
   const limit = app?.target?.digest === image ? { maxFailed: hosts.length + 1 } : {}
   const isRemoval = manifest.release?.undeploy !== undefined
   const options = {
-    ...localPace(pace),
+    ...localOptions(rolloutOptions),
     ...limit,
     ...(isRemoval && { minHealthy: 0 }),
     detach: true,

@@ -24,7 +24,7 @@ export interface Rollout extends Omit<PlanScope, 'supersedes'> {
 }
 
 /** Fills in the rollout defaults for apps, which are shorter than those for whole-system updates. */
-export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions {
+export function withAppDefaults(options: RolloutStartOptions): RolloutStartOptions {
   const {
     deadline = Math.max(DEADLINE_MS, 2 * (options.minHealthy ?? 0)),
     minHealthy = Math.min(MIN_HEALTHY_MS, Math.floor(deadline / 2)),
@@ -40,7 +40,7 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   // An upload can take minutes, in which the rollout may end or be paused.
   const superseded = chosen?.generation === before.generation && isSupersedable(before) ? chosen : undefined
   if (superseded === undefined) await endFailedFirstRollout(context, signer, before, layer)
-  const request = { ...withQuickPace(options), group, layer, image }
+  const request = { ...withAppDefaults(options), group, layer, image }
   const drafted = await draftToSupersede(context, signer, request, { ...scope, superseded })
   if (superseded !== undefined) announce(context, `this supersedes the unfinished rollout of ${superseded.version}`)
   warnOfDelays(context, drafted)
@@ -67,7 +67,7 @@ export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<
  * Returns rollout options for commands that read no deploy file: the budget, order and timings of the app's last
  * deploy, overridden by any flags. With `isLocal`, each host updates by itself, so only the timings apply.
  */
-export function paceOf(
+export function optionsOfLastDeploy(
   { pace, hosts }: Pick<AppView, 'pace'> & { readonly hosts: readonly unknown[] },
   flags: RolloutStartOptions,
   isLocal = false,

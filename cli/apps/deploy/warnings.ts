@@ -32,8 +32,8 @@ export function uncheckedWarnings({ path }: Pick<DeployFile, 'path'>, healthchec
   return [`${path} has no run.checks, so the release counts as healthy as long as it keeps running${unless}`]
 }
 
-export function deviceWarnings({ placement }: Facts, hosts: readonly Host[], pace: RolloutStartOptions): string[] {
-  if (pace.coordination !== undefined || placement != null || !areDevicesWithSomeOffline(hosts)) return []
+export function deviceWarnings({ placement }: Facts, hosts: readonly Host[], options: RolloutStartOptions): string[] {
+  if (options.coordination !== undefined || placement != null || !areDevicesWithSomeOffline(hosts)) return []
   return [
     'a device that goes offline during its update blocks the rollout to the other devices; to let each device update independently, set rollout.coordination to local',
   ]

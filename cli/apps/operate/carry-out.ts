@@ -5,10 +5,10 @@ import { assertCanExport, cannotExport, type ExportOptions, fetchForExport } fro
 import type { PlanScope, RolloutStartOptions } from '../../rollouts/start.ts'
 import type { Signer } from '../../trust/signer.ts'
 import { areDevices, isOffline } from '../deploy/devices.ts'
-import { exportRefusal, exportRelease, paceForExport } from '../deploy/export.ts'
+import { exportRefusal, exportRelease, optionsForExport } from '../deploy/export.ts'
 import { type Host, warn } from '../deploy/preflight.ts'
 import { digestOf } from '../deploy/release.ts'
-import { paceOf } from '../deploy/roll-out.ts'
+import { optionsOfLastDeploy } from '../deploy/roll-out.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
 
 export interface AppCommand {
@@ -39,29 +39,29 @@ export async function checkExport(context: Context, { app, signer, flags }: AppC
 export async function carryOut(
   context: Context,
   command: AppCommand & Pick<PlanScope, 'purpose'> & { readonly manifest: Manifest; readonly hosts: readonly Host[] },
-  start: (pace: RolloutStartOptions) => Promise<number>,
+  start: (rolloutOptions: RolloutStartOptions) => Promise<number>,
 ): Promise<number> {
   const { app, signer, manifest, hosts, purpose } = command
   const { export: output, ...flags } = command.flags
   // Devices that are all offline cannot take turns, so a bundle need not wait for an ordinary rollout.
   const areAllOffline = areDevices(hosts) && app.hosts.every(isOffline)
-  const pace = paceOf(app, flags, isLocal(command) || (output !== undefined && areAllOffline))
+  const rolloutOptions = optionsOfLastDeploy(app, flags, isLocal(command) || (output !== undefined && areAllOffline))
   if (output === undefined) {
     if (app.pace?.coordination === 'local' && !isLocal(command))
       warn(
         context,
         `${flags.maxUnavailable === undefined ? 'with a deployer key' : 'with --max-unavailable'}, the hosts of ${app.app} take turns, and each must reach the voters`,
       )
-    return start(pace)
+    return start(rolloutOptions)
   }
-  const asked = { coordination: 'group', ...pace } as const
+  const asked = { coordination: 'group', ...rolloutOptions } as const
   const refusal = exportRefusal(asked, hosts, false)
   if (refusal !== undefined) throw refusal
-  const exported = paceForExport(asked, hosts)
+  const exported = optionsForExport(asked, hosts)
   await fetchForExport(context, digestOf(manifest))
   const expires = exported.coordination === 'local' ? Date.now() + exported.expires! : undefined
   const code = await start(exported)
   if (code !== 0) return code
-  const release = { group: app.group, layer: app.app, manifest, hosts, pace: exported, purpose, expires }
+  const release = { group: app.group, layer: app.app, manifest, hosts, rolloutOptions: exported, purpose, expires }
   return exportRelease(context, signer, release, output)
 }

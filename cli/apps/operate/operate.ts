@@ -22,7 +22,7 @@ import { isOffline } from '../deploy/devices.ts'
 import { preflight, rosterOf, takingPart } from '../deploy/preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from '../deploy/release.ts'
 import { announce, appReport } from '../deploy/report.ts'
-import { isUnderWay, rollOut, withQuickPace } from '../deploy/roll-out.ts'
+import { isUnderWay, rollOut, withAppDefaults } from '../deploy/roll-out.ts'
 import { rolloutToSupersede } from '../deploy/supersede.ts'
 import { endsByItself, findApp, requireApp, settledTarget } from '../group.ts'
 import { carryOut, checkExport, isLocal } from './carry-out.ts'
@@ -135,15 +135,15 @@ export async function rollback(
   }
   const manifest = await requireManifest(context, image)
   const hosts = await preflight(context, { group, layer: name }, manifest)
-  return carryOut(context, { ...command, manifest, hosts, purpose: 'rollback' }, pace => {
-    const isForAll = pace.coordination === 'local'
+  return carryOut(context, { ...command, manifest, hosts, purpose: 'rollback' }, options => {
+    const isForAll = options.coordination === 'local'
     const prepare = (): Prepared => {
       const count = (isForAll ? hosts : takingPart(hosts)).length
       announce(context, `rolling back to ${labelOf(manifest)} on ${plural(count, 'host')} of group ${group}`)
-      return { ...withQuickPace(pace), hosts: isForAll ? undefined : rosterOf(hosts) }
+      return { ...withAppDefaults(options), hosts: isForAll ? undefined : rosterOf(hosts) }
     }
     const way = { group, app: name, from, to: image, replaces: active, prepare }
-    return goBack(context, signer, way, { ...pace, report })
+    return goBack(context, signer, way, { ...options, report })
   })
 }
 
@@ -215,8 +215,8 @@ export async function undeploy(
   // An offline device may have imported the app since it last reported.
   const involved = asked.filter(host => host.intermittent === true || host.hasLayer)
   const reached = involved.length > 0 ? involved : chosen
-  return carryOut(context, { ...command, manifest, hosts: reached }, async pace => {
-    const roster = pace.coordination === 'local' ? reached.map(({ node }) => node) : hosts
+  return carryOut(context, { ...command, manifest, hosts: reached }, async options => {
+    const roster = options.coordination === 'local' ? reached.map(({ node }) => node) : hosts
     announce(
       context,
       `removing ${name} from ${plural(roster.length, 'host')} of group ${group}; its data ${purge === true ? 'is deleted' : 'stays'}`,
@@ -227,8 +227,8 @@ export async function undeploy(
       action: 'removal',
       image,
       hosts: roster,
-      superseded: await rolloutToSupersede(context, signer, pace, { app, hosts: chosen }),
-      options: { ...pace, minHealthy: 0 },
+      superseded: await rolloutToSupersede(context, signer, options, { app, hosts: chosen }),
+      options: { ...options, minHealthy: 0 },
     })
   })
 }

@@ -1,4 +1,4 @@
-// Parses and describes the placement (which hosts run an app) for `deploy` and `scale`.
+// Parses and describes the placement for `deploy` and `scale`.
 
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
@@ -65,7 +65,7 @@ export function placementLine(placement: Placement | null, release: Release): st
 
 /**
  * Whether the app has the wanted placement and a host for each replica. There can be too few hosts after one is written
- * off (declared lost).
+ * off.
  */
 export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
   isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)

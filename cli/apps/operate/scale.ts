@@ -3,7 +3,7 @@ import type { Context } from '../../context.ts'
 import { plain, plural } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { listed, preflight } from '../deploy/preflight.ts'
-import { isUnderWay, paceOf, rollOut } from '../deploy/roll-out.ts'
+import { isUnderWay, optionsOfLastDeploy, rollOut } from '../deploy/roll-out.ts'
 import { requireApp, settledTarget } from '../group.ts'
 import { USE_PLACEMENT } from '../status/misplaced.ts'
 import { requireManifest, signerFor } from './operate.ts'
@@ -60,7 +60,7 @@ export async function scale(
   if (signer === undefined) return 0
   context.hint(`The next deploy resets this change; to keep ${amount}, set placement.replicas in deploy.yaml.`)
   // Cap max-unavailable so that one replica keeps serving at the new host count. Later rollouts reuse this limit.
-  const options = paceOf({ pace: app.pace, hosts }, flags)
+  const options = optionsOfLastDeploy({ pace: app.pace, hosts }, flags)
   return rollOut(context, signer, {
     action: 'scaling',
     group,

@@ -1,6 +1,6 @@
 import { AGENT_LAYER, type Digest, type NodeId } from '../../../protocol/index.ts'
 import { warn } from '../../apps/deploy/preflight.ts'
-import { withQuickPace } from '../../apps/deploy/roll-out.ts'
+import { withAppDefaults } from '../../apps/deploy/roll-out.ts'
 import type { Context } from '../../context.ts'
 import { readRollout } from '../../rollouts/find.ts'
 import { follow } from '../../rollouts/follow.ts'
@@ -28,7 +28,7 @@ export async function upgradeGroup(
 ): Promise<number> {
   await abortFailedFirstUpgrade(context, signer, group)
   const start = async (): Promise<number> => {
-    const request = { ...withQuickPace(options), group, layer: AGENT_LAYER, image }
+    const request = { ...withAppDefaults(options), group, layer: AGENT_LAYER, image }
     // `rosterOnly` omits the plan's host selector, which would otherwise also match the excluded hosts.
     const drafted = await draftPlan(context, signer.authority, request, { hosts, rosterOnly: hosts !== undefined })
     warnOfDelays(context, drafted)

@@ -64,7 +64,7 @@ async function verifyLines(lines: ReturnType<typeof linesOf>, file: string): Pro
       if (body.node === node && signers.length === 1 && nodeIdOf(signers[0]!) === node)
         signed.push({ seq: body.seq, hash: body.hash, at: clock })
     } catch {
-      // Ignore a log checkpoint that is malformed or has a bad signature: the node did not issue it.
+      // Ignore a log head that is malformed or has a bad signature: the node did not issue it.
     }
   }
   const check = createAuditCheck(node, signed)

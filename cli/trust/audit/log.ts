@@ -61,8 +61,8 @@ function auditVerifyLines(log: Log): string[] {
 }
 
 /**
- * Prints a raw audit log, after a header line with the node's identity and the signed checkpoints (heads) against which
- * the log can be verified.
+ * Prints a raw audit log, after a header line with the node's identity and the signed heads against which the log can
+ * be verified.
  */
 export async function auditExport(context: Context, node: string | undefined): Promise<void> {
   let next: AuditPage['next'] = { entry: 1, line: 0 }

@@ -90,9 +90,9 @@ async function rebuild(file: string, content: string, damage: DamageLog): Promis
 
 /**
  * Picks a new epoch after the epoch file was lost: the current time in milliseconds, which exceeds both a normal epoch
- * (a count of starts) and any epoch picked here before. In case the clock was reset, the result is never earlier than
- * the files' modification times. If peers still know a higher epoch, the membership protocol raises this node's epoch
- * above that one.
+ * and any epoch picked here before. In case the clock was reset, the result is never earlier than the files'
+ * modification times. If peers still know a higher epoch, the membership protocol raises this node's epoch above that
+ * one.
  */
 async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Promise<number> {
   if (!damage.hasLost('state/epoch')) await damage.note(join(path, 'state/epoch'), 'missing')

@@ -63,7 +63,7 @@ export interface AuditInit {
 export async function openAudit(init: AuditInit): Promise<Audit> {
   const { now, wall = now, log } = init
   const segments = await openSegments(join(init.directory, 'audit'), init.node)
-  const pace = createTokenBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
+  const throttle = createTokenBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
   let waiting: { what: AuditEntryInput; at: Millis }[] = []
   let overflown = 0
   let held = 0
@@ -127,7 +127,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
   }
   const note = (given: NewAuditEntry): void => {
     if (stopped) return
-    if (given.outsider === true && !pace.take(now(), OUTSIDER_RATE.each)) {
+    if (given.outsider === true && !throttle.take(now(), OUTSIDER_RATE.each)) {
       held += 1
       return
     }

@@ -23,8 +23,8 @@ import { AUDIT_HEADS, AUDIT_LOG, type AuditLogPage, pageOf } from './wire.ts'
 import type { Witness } from './witness.ts'
 
 /**
- * How many members are asked for their copies of an audit log's signed checkpoints (heads). A node that rewrote its log
- * could hide that only if all of these members colluded.
+ * How many members are asked for their copies of an audit log's signed heads. A node that rewrote its log could hide
+ * that only if all of these members colluded.
  */
 const MAX_WITNESSES = 8
 /** The maximum number of logs that are verified at once. */
@@ -40,7 +40,7 @@ const isAfter = (a: AuditPosition, b: AuditPosition): boolean =>
 /** The result of verifying one log. `error` is set if the log could not be read to the end. */
 export interface VerifiedLog extends AuditReport {
   readonly node: NodeId
-  /** How many members supplied signed checkpoints (heads) of the log. */
+  /** How many members supplied signed heads of the log. */
   readonly witnesses: number
   readonly error: string | null
 }
@@ -51,7 +51,7 @@ export interface Auditor {
   page(node: NodeId, from: AuditPosition, signal: AbortSignal): Promise<AuditLogPage>
   /** All parsable entries of a node's log, starting at `from`. */
   entries(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>
-  /** Collects the signed checkpoints (heads) of `node`'s audit log, from the local store and from other members. */
+  /** Collects the signed heads of `node`'s audit log, from the local store and from other members. */
   headsOf(node: NodeId, signal: AbortSignal): Promise<{ witnesses: number; envelopes: readonly Uint8Array[] }>
   examine(nodes: readonly NodeId[], signal: AbortSignal): Promise<VerifiedLog[]>
 }
@@ -68,11 +68,11 @@ export interface AuditorInit {
 
 export function createAuditor(init: AuditorInit): Auditor {
   const { network, trust, audit, witness, now } = init
-  const pace = createTokenBucket(PAGE_RATE.rate, PAGE_RATE.burst)
+  const throttle = createTokenBucket(PAGE_RATE.rate, PAGE_RATE.burst)
   const limit = pLimit(MAX_CONCURRENT)
 
   AUDIT_LOG.serve(network, async from => {
-    if (!pace.take(now(), 1))
+    if (!throttle.take(now(), 1))
       throw new FleetError('unavailable', 'too many audit log requests to this node; retry in a minute')
     return pageOf(audit.read(from))
   })
@@ -111,7 +111,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     return { witnesses: told.length + (envelopes.length > 0 ? 1 : 0), envelopes: [...envelopes, ...told.flat()] }
   }
 
-  /** Returns the distinct audit log checkpoints (entry number and hash) that carry a valid signature of `node`. */
+  /** Returns the distinct audit log heads that carry a valid signature of `node`. */
   const signed = (node: NodeId, envelopes: readonly Uint8Array[]): SignedHead[] => {
     const found = new Map<string, SignedHead>()
     for (const head of allHeads(witness.heads(node))) found.set(`${head.seq} ${head.hash}`, head)
@@ -127,8 +127,7 @@ export function createAuditor(init: AuditorInit): Auditor {
   }
 
   const examineOne = async (node: NodeId, signal: AbortSignal): Promise<VerifiedLog> => {
-    // Fetch the log's signed checkpoints (heads) first. Otherwise one could refer to an entry written after the log was
-    // read.
+    // Fetch the log's signed heads first. Otherwise one could refer to an entry written after the log was read.
     const { witnesses, envelopes } = await headsOf(node, signal)
     const check = createAuditCheck(node, signed(node, envelopes))
     try {

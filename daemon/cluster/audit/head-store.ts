@@ -16,7 +16,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { message } from '../../network/rpc/define.ts'
 
-/** How long received audit log heads (signed checkpoints) are buffered, so that they are stored in one write. */
+/** How long received audit log heads are buffered, so that they are stored in one write. */
 const WRITE_DELAY_MS = 5_000
 /** With this many pending changes, they are written at once. A larger batch would block the event loop. */
 const MAX_PENDING = 256
@@ -36,17 +36,17 @@ export const storedHeadOf = ({ body: { seq, hash, epoch }, clock, bytes }: Opene
 })
 
 /**
- * Stores the signed checkpoints (heads) of each node's audit log. Signatures read from the database are verified again,
- * in case of tampering. Verification is lazy, because a large fleet has tens of thousands of heads.
+ * Stores the signed heads of each node's audit log. Signatures read from the database are verified again, in case of
+ * tampering. Verification is lazy, because a large fleet has tens of thousands of heads.
  */
 export interface HeadStore {
   nodes(): NodeId[]
   readonly size: number
   has(node: NodeId): boolean
-  /** Returns the stored checkpoints of a node's audit log without checking their signatures, so some may be forged. */
+  /** Returns the stored heads of a node's audit log without checking their signatures, so some may be forged. */
   unverified(node: NodeId): HeadList
   verified(node: NodeId): HeadList
-  /** Replaces a node's audit log checkpoints. `list` must be derived from the result of `unverified` or `verified`. */
+  /** Replaces a node's audit log heads. `list` must be derived from the result of `unverified` or `verified`. */
   set(node: NodeId, list: HeadList): void
   delete(node: NodeId): void
   /** Flushes pending writes. */
@@ -55,7 +55,7 @@ export interface HeadStore {
 
 export interface HeadStoreInit {
   readonly db: Pick<Database, 'putAll' | 'list' | 'del'>
-  /** Decodes an audit log's signed head (its latest hash), and throws if that is invalid. */
+  /** Decodes an audit log's signed head, and throws if that is invalid. */
   readonly verify: (bytes: Uint8Array) => OpenedHead
   readonly log: Logger
 }
@@ -83,10 +83,7 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
   }
 
   function warn(node: NodeId, error: unknown): void {
-    log.warn(
-      { node, reason: toFleetError(error).message },
-      "failed to load the stored checkpoints (heads) of a node's audit log",
-    )
+    log.warn({ node, reason: toFleetError(error).message }, "failed to load the stored heads of a node's audit log")
   }
 
   function isValid(node: NodeId, { bytes }: StoredHead): boolean {
@@ -110,9 +107,7 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
       if (entries.length > 0)
         await db
           .putAll(entries)
-          .catch(error =>
-            log.error({ err: error }, "failed to store the signed checkpoints (heads) of members' audit logs"),
-          )
+          .catch(error => log.error({ err: error }, "failed to store the signed heads of members' audit logs"))
     })
   }
 
@@ -142,10 +137,7 @@ export async function openHeadStore({ db, verify, log }: HeadStoreInit): Promise
         db
           .del(PREFIX + node)
           .catch(error =>
-            log.error(
-              { err: error, node },
-              "failed to delete the stored checkpoints (heads) of a former member's audit log",
-            ),
+            log.error({ err: error, node }, "failed to delete the stored heads of a former member's audit log"),
           ),
       )
     },

@@ -17,7 +17,7 @@ const heads = z.array(fields.bytes(LIMITS.auditHead)).max(2 * LIMITS.auditHeads)
 
 /** Returns a page of the callee's own audit log. */
 export const AUDIT_LOG = defineRpc('audit-log', { request: message(place, 64), response: message(page) })
-/** Returns the signed checkpoints that the callee has stored for a given node's log. */
+/** Returns the signed heads that the callee has stored for a given node's log. */
 export const AUDIT_HEADS = defineRpc('audit-heads', { request: message(fields.nodeId, 128), response: message(heads) })
 
 /** Reads one page of lines from a log. */

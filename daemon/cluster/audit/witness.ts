@@ -27,9 +27,9 @@ const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
 /** The minimum interval at which this node republishes its audit log head for new neighbours. */
 const REPUBLISH_MS = 60_000
 /**
- * The kinds of audit entry that every host logs during a rollout. To limit gossip, the log's new head (signed entry
- * number and hash) is then attached to the host's next health report. It is sent separately only if no report goes out
- * in time: ROUTINE_MS.each for every known node.
+ * The kinds of audit entry that every host logs during a rollout. To limit gossip, the log's new head is then attached
+ * to the host's next health report. It is sent separately only if no report goes out in time: ROUTINE_MS.each for every
+ * known node.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
   ...(['plan-accepted', 'rollout-phase', 'image-added', 'image-removed', 'evidence'] as const),
@@ -37,17 +37,17 @@ const ROUTINE_KINDS: ReadonlySet<string> = new Set<AuditKind>([
 ])
 const ROUTINE_MS = { each: 10_000, most: 3_600_000 }
 /**
- * The maximum number of nodes whose signed audit log checkpoints (heads) are stored. A fleet that replaces hosts daily
- * eventually reaches this limit.
+ * The maximum number of nodes whose signed audit log heads are stored. A fleet that replaces hosts daily eventually
+ * reaches this limit.
  */
 const MAX_NODES = 8_192
 
-/** Publishes the head (the signed latest hash) of this node's audit log, and stores the heads of other nodes' logs. */
+/** Publishes the head of this node's audit log, and stores the heads of other nodes' logs. */
 export interface Witness extends HeadCarrier {
   /** Call when this node's log has new entries of these kinds. */
   grown(kinds: readonly string[]): void
   linkUp(): void
-  /** The stored checkpoints (signed entry number and hash) of `node`'s audit log. `node` may be this node. */
+  /** The stored heads of `node`'s audit log. `node` may be this node. */
   heads(node: NodeId): HeadList
   stop(): Promise<void>
 }
@@ -62,7 +62,7 @@ export interface WitnessInit {
   /** Whether the node is in the member list now. Unlike `knows`, this is false once the node is removed. */
   readonly isListed: (node: NodeId) => boolean
   /**
-   * Whether all members support delta-encoded health reports, which can also carry the audit log's signed checkpoint.
+   * Whether all members support delta-encoded health reports, which can also carry the audit log's signed head.
    */
   readonly takesDeltas: () => boolean
   readonly now: () => Millis
@@ -100,8 +100,8 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   const take = (node: NodeId, head: StoredHead): ReturnType<typeof takeHead>['taken'] => {
     const likely = takeHead(known.unverified(node), head)
-    // If the new log checkpoint seems to repeat or contradict a stored one, verify the stored ones and compare again.
-    // The database may hold forged checkpoints.
+    // If the new log head seems to repeat or contradict a stored one, verify the stored ones and compare again.
+    // The database may hold forged heads.
     const { list, taken } = likely.taken === 'news' ? likely : takeHead(known.verified(node), head)
     if (taken === 'known') return taken
     known.set(node, list)
@@ -133,8 +133,8 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     network.publish('events', encodeEvents('audit', sign()))
   }
   /**
-   * Schedules gossip of the audit log's signed checkpoint after `wait`. If that is already scheduled, the earlier time
-   * wins, so that a distant repeat of an old checkpoint never delays a new one.
+   * Schedules gossip of the audit log's signed head after `wait`. If that is already scheduled, the earlier time
+   * wins, so that a distant repeat of an old head never delays a new one.
    */
   const publishAfter = (wait: number): void => {
     const at = now() + wait
@@ -151,7 +151,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   return {
     grown(kinds) {
-      // A checkpoint of the audit log is already due to be gossiped soon, and will cover the new entries too.
+      // A head of the audit log is already due to be gossiped soon, and will cover the new entries too.
       if (growing) return
       const soon = Math.max(PUBLISH_MS.after, publishedAt + PUBLISH_MS.every - now())
       growing = !kinds.every(kind => ROUTINE_KINDS.has(kind)) || !init.takesDeltas()

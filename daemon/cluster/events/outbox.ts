@@ -38,7 +38,7 @@ interface EventOutboxInit {
 
 export function createEventOutbox(init: EventOutboxInit): EventOutbox {
   const { machine, writer, input, now, signal } = init
-  const pace = createEventRateLimiter(OWN_SHARE)
+  const throttle = createEventRateLimiter(OWN_SHARE)
   const fired = new Map<number, { done: (event: UserEvent) => void; fail: (error: FleetError) => void }>()
   let queued = 0
   const inTurn = createSerialQueue()
@@ -76,8 +76,8 @@ export function createEventOutbox(init: EventOutboxInit): EventOutbox {
         await sleep(HISTORY_POLL_MS, undefined, { signal }).catch(() => undefined)
         continue
       }
-      if (pace.take(now(), event.payload.byteLength)) break
-      const wait = Math.max(1, pace.readyAt(now(), event.payload.byteLength) - now())
+      if (throttle.take(now(), event.payload.byteLength)) break
+      const wait = Math.max(1, throttle.readyAt(now(), event.payload.byteLength) - now())
       await sleep(wait, undefined, { signal }).catch(() => undefined)
     }
     const seq = machine.nextSeq()

@@ -41,7 +41,7 @@ const deltaMessage = message(schema, 4 * LIMITS.healthReport)
  */
 const OVERTAKEN_MS = { perMember: 100, most: 10_000 }
 
-/** Supplies and receives the heads (signed checkpoints) of audit logs, which are gossiped along with health reports. */
+/** Supplies and receives the heads of audit logs, which are gossiped along with health reports. */
 export interface HeadCarrier {
   /** Signs and returns the head of this node's audit log if the log has grown. The caller must gossip the head. */
   takeOwn(): Uint8Array | undefined
@@ -121,7 +121,7 @@ export function createReportDeltas(init: ReportDeltasInit): ReportDeltas {
     const verdict = ahead === 0 ? 'ignore' : init.gossip(encodeGossip('vitals', report))
     if (headDelta === null || heads === undefined || (ahead > 0 && verdict !== 'accept')) return verdict
     if (ahead > 0) return worseOf(verdict, heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead)))
-    // Do not penalize the sender for an invalid audit log checkpoint (head). It is a delta against the health report,
+    // Do not penalize the sender for an invalid audit log head. It is a delta against the health report,
     // and this node's copy of the report may differ from the sender's even though both have the same seq.
     if (attempt(() => heads.gossip(applyDelta(report, headDelta, LIMITS.auditHead))) !== 'accept') return 'ignore'
     cancelWhole(node)

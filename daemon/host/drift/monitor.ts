@@ -22,8 +22,8 @@ const MAX_DELAY_MS = 60 * 60_000
 type LeftImage = Pick<Evidence, 'image' | 'version'>
 
 /**
- * Marks a slot for reinstallation (taints it) if its files differ from its image, it is too old, or an operator orders
- * it. The monitor does not do the reinstall itself.
+ * Taints a slot if its files differ from its image, it is too old, or an operator orders it. The monitor does not do
+ * the reinstall itself.
  */
 export interface DriftMonitor {
   /** Starts watching a layer, or updates the settings of a layer that is already watched. */

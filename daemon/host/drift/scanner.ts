@@ -16,10 +16,7 @@ const FETCH_TIMEOUT_MS = 10 * 60_000
 export interface Scanner {
   /** Compares a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
   diff(slot: MonitoredLayer, digest: Digest, directory: string, signal: AbortSignal): ReturnType<typeof driftOf>
-  /**
-   * Flags the layer for reinstallation (taints it) if its installed files differ from its image. Scans run one at a
-   * time.
-   */
+  /** Taints the layer if its installed files differ from its image. Scans run one at a time. */
   scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>
   /** Returns the last scan of the layer's current install, or null if there was none. */
   lastResult(slot: MonitoredLayer): LayerDrift['compared']
@@ -48,7 +45,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       driftOf(init.store, digest, directory, {
         signal,
         ignore: slot.driver.settings().drift.ignore,
-        pace: createReadPace(SCAN_BYTES_PER_SECOND, signal),
+        throttle: createReadThrottle(SCAN_BYTES_PER_SECOND, signal),
       }),
     )
 
@@ -65,7 +62,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       signal.throwIfAborted()
       const { digest, directory, slot: name, taints } = slot.driver.current()
       if (digest === undefined || directory === undefined) return
-      // Skip a slot that an operator has opened for manual changes (a hotfix): it is expected to differ from its image.
+      // Skip a slot that an operator has opened for a hotfix: it is expected to differ from its image.
       if (taints.some(({ why }) => why === 'hotfix')) return
       const install = installOf(slot)
       const record = (result: LayerDrift['compared']) => compared.set(slot.name, { install, result })
@@ -112,7 +109,7 @@ function installOf({ driver }: MonitoredLayer): string {
 }
 
 /** Limits reads to `rate` bytes a second. To reduce timer overhead, it sleeps only after every BATCH_BYTES. */
-function createReadPace(rate: number, signal: AbortSignal): (bytes: number) => Promise<void> {
+function createReadThrottle(rate: number, signal: AbortSignal): (bytes: number) => Promise<void> {
   let read = 0
   return async bytes => {
     read += bytes

@@ -7,9 +7,9 @@ import { createLauncherFiles, type LauncherRollback } from './launcher-files.ts'
 
 /**
  * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits. The
- * new daemon reads the stored state of the replacement (the intent), and continues under the same permit. If the new
- * daemon is unhealthy, it rolls back in the same way, or else the launcher rolls it back. In both cases, the restored
- * daemon finds the permit in the ledger and releases it.
+ * new daemon reads the stored state of the replacement, and continues under the same permit. If the new daemon is
+ * unhealthy, it rolls back in the same way, or else the launcher rolls it back. In both cases, the restored daemon
+ * finds the permit in the ledger and releases it.
  */
 export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver =>
   createBaseDriver(config, init, ({ slots, changed }) => {

@@ -215,8 +215,8 @@ export interface DriverSlots {
   /** The images that are unpacked in a slot. */
   holds(): readonly Digest[]
   /**
-   * Changes the current slot's taints (reasons to reinstall it). A tainted slot is not reused for staging, so a
-   * reinstall unpacks the same image into another slot. Switching to that slot clears the taints.
+   * Changes the current slot's taints. A tainted slot is not reused for staging, so a reinstall unpacks the same image
+   * into another slot. Switching to that slot clears the taints.
    */
   changeTaints(change: (taints: readonly Taint[]) => readonly Taint[]): Promise<void>
   /** Makes the current slot writable by its owner, for a hotfix. */

@@ -23,7 +23,7 @@ import type { Network } from '../../network/index.ts'
 import { BYTES, defineRpc, EMPTY, message } from '../../network/rpc/define.ts'
 import { type EvidenceBundle, openBundles } from './bundles.ts'
 
-/** How many other nodes store a copy of each evidence bundle (the diagnostic data saved before a slot is replaced). */
+/** How many other nodes store a copy of each evidence bundle. */
 const COPIES = 2
 const REQUEST_TIMEOUT_MS = 5_000
 /** The delay before trying again to copy a bundle that too few peers have stored. */
@@ -87,7 +87,7 @@ export async function createEvidence(init: {
 }): Promise<EvidenceStore> {
   const { network, note, now, log } = init
   const bundles = await openBundles(join(init.directory, 'evidence'), log)
-  const pace = createTokenBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
+  const throttle = createTokenBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
   const stopping = new AbortController()
   /** For each of this node's evidence bundles that needs more copies, the peers that already have one. */
   const lacking = new Map<Digest, Set<NodeId>>()
@@ -115,7 +115,7 @@ export async function createEvidence(init: {
       )
     const digest = sha256(body)
     if (bundles.has(digest)) return
-    if (!pace.take(now(), RECEIVE_LIMIT.each))
+    if (!throttle.take(now(), RECEIVE_LIMIT.each))
       throw new FleetError(
         'unavailable',
         'this node is receiving evidence bundles faster than its rate limit allows; try again later',

@@ -1,4 +1,4 @@
-// Collects evidence (data saved from a slot before the slot is replaced), stores it by digest and copies it to two
-// other nodes. This folder makes no replacement decisions, and delays a replacement only for a bounded time.
+// Collects evidence, stores it by digest and copies it to two other nodes. This folder makes no replacement decisions,
+// and delays a replacement only for a bounded time.
 export { LOG_TAIL_BYTES, shrinkToLimit, withContent } from './collect.ts'
 export { createEvidence, type EvidenceStore } from './evidence.ts'

@@ -29,10 +29,7 @@ const FILE = 'promises'
 const fileSchema = z.record(serviceName, promiseMemorySchema)
 
 export interface HostPromises {
-  /**
-   * Returns the state of each host promise (a condition that fleetd checks and repairs) for the health report.
-   * Undefined if none is configured.
-   */
+  /** Returns the state of each host promise for the health report. Undefined if none is configured. */
   states(): readonly PromiseReport[] | undefined
   /**
    * Records an externally reported result for a host promise with a `ttl`. A null `problem` means healthy. Throws
@@ -53,8 +50,8 @@ export interface HostPromisesInit {
   readonly config: PromisesConfig
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   /**
-   * Returns why a layer's host promises (health objectives) are not being enforced, or null if they are. Pass undefined
-   * for promises without a layer.
+   * Returns why a layer's host promises are not being enforced, or null if they are. Pass undefined for promises
+   * without a layer.
    */
   suspended(layer: string | undefined): string | null
   /** Taints the layer's slot, so that it is reinstalled. */

@@ -19,7 +19,7 @@ export function forward(query: Query, servers: readonly NameServer[]): Promise<B
   let open = 0
   return new Promise(resolve => {
     const finish = (response = failure(query, RCODE.failed)): void => {
-      clearInterval(pace)
+      clearInterval(nextServer)
       clearTimeout(deadline)
       done.abort()
       resolve(response)
@@ -33,7 +33,7 @@ export function forward(query: Query, servers: readonly NameServer[]): Promise<B
       if (done.signal.aborted) return
       return response === undefined || isFailure(response) ? askNext() : finish(response)
     }
-    const pace = setInterval(askNext, NEXT_SERVER_MS)
+    const nextServer = setInterval(askNext, NEXT_SERVER_MS)
     const deadline = setTimeout(finish, TIMEOUT_MS)
     void askNext()
   })

@@ -22,8 +22,8 @@ const OPEN_TIMEOUT_MS = 3_000
  */
 const MAX_ASKED = 2
 /**
- * A window (one section of a patch) may cover both missing and already stored chunks. Such a window is fetched only if
- * its missing chunks add up to at least this many times the window's size.
+ * A patch's window may cover both missing and already stored chunks. Such a window is fetched only if its missing
+ * chunks add up to at least this many times the window's size.
  */
 const MIN_GAIN = 8
 

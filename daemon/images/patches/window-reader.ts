@@ -14,10 +14,7 @@ const MIN_PIECE_BYTES = 4 * 1024
  */
 const QUEUE_MS = 250
 
-/**
- * Downloads the windows (compressed sections) of one patch from one peer, in small pieces and within this host's rate
- * limits.
- */
+/** Downloads the windows of one patch from one peer, in small pieces and within this host's rate limits. */
 export interface WindowReader {
   /**
    * Fetches the size and chunk positions of one part (window) of the patch, without its content. Returns undefined

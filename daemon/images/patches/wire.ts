@@ -41,9 +41,9 @@ const readResponse = z.union([
   }),
 ])
 /**
- * Requests a byte range of one window (a separately compressed step) of a patch. `patch` is the `patchId`. A `length`
- * of 0 requests only the window's metadata. The response is a piece of the window, or `pending` if the window is not
- * ready yet. Its `targets` are run-length encoded chunk positions.
+ * Requests a byte range of one window of a patch. `patch` is the `patchId`. A `length` of 0 requests only the window's
+ * metadata. The response is a piece of the window, or `pending` if the window is not ready yet. Its `targets` are
+ * run-length encoded chunk positions.
  */
 export const READ = defineRpc('patch-read', {
   request: message(readRequest, MAX_MESSAGE_BYTES),

@@ -11,8 +11,8 @@ import { decompress } from './compression.ts'
 import type { SwarmMessage } from './wire.ts'
 
 /**
- * A download stops asking for chunks as patches once those requests (delta hints) have cost this many bytes more than
- * the patches saved.
+ * A download stops asking for chunks as patches once its delta hints have cost this many bytes more than the patches
+ * saved.
  */
 const TRIAL_BYTES = 64 * 1024
 

@@ -4,14 +4,9 @@ import { type CreditRequest, createCongestionControl } from '../../../rollout/in
 /** How often the pacer checks whether it can grant credit to waiting senders, while no data is arriving. */
 const TICK_MS = 250
 
-/**
- * Tells each sender how many more bytes it may send (its credit), so that the queue on this node's network link stays
- * short. Shared by all downloads.
- */
+/** Grants each sender credit, so that the queue on this node's network link stays short. Shared by all downloads. */
 export interface Pacer {
-  /**
-   * Whether the link is so fast that pacing is off, and peers may send without waiting for credit (a byte allowance).
-   */
+  /** Whether the link is so fast that pacing is off, and peers may send without waiting for credit. */
   readonly free: boolean
   lane(): PacerLane
   /** Reports the bytes that a download has received. `busy` means that it is waiting for more. */
@@ -21,8 +16,8 @@ export interface Pacer {
 /** The pacing state of one sender. */
 export interface PacerLane {
   /**
-   * Waits until this sender may be asked for more data, and returns the number of bytes allowed (its credit). Returns 0
-   * if pacing is no longer needed or `wanted()` is 0. Rejects with the signal's reason when aborted.
+   * Waits until this sender may be asked for more data, and returns its credit in bytes. Returns 0 if pacing is no
+   * longer needed or `wanted()` is 0. Rejects with the signal's reason when aborted.
    */
   take(wanted: () => number, signal: AbortSignal): Promise<number>
   /** Reports the arrival of bytes that `take` allowed the sender to send. */
@@ -32,7 +27,7 @@ export interface PacerLane {
 }
 
 export function createPacer(now: () => Millis): Pacer {
-  const pace = createCongestionControl<PacerLane>()
+  const control = createCongestionControl<PacerLane>()
   const waiting = new Map<
     PacerLane,
     { readonly since: Millis; readonly wanted: () => number; readonly give: (bytes: number) => void }
@@ -48,22 +43,22 @@ export function createPacer(now: () => Millis): Pacer {
   const share = (): void => {
     // End the wait of senders that need no further byte allowance, as when a requested chunk arrived compressed or from
     // another peer.
-    for (const [lane, { wanted }] of [...waiting]) if (pace.free(now()) || wanted() <= 0) serve(lane, 0)
+    for (const [lane, { wanted }] of [...waiting]) if (control.free(now()) || wanted() <= 0) serve(lane, 0)
     const wants = [...waiting].map(
       ([id, { since, wanted }]): CreditRequest<PacerLane> => ({ id, since, bytes: wanted() }),
     )
-    for (const [lane, bytes] of pace.grant(now(), wants)) serve(lane, bytes)
+    for (const [lane, bytes] of control.grant(now(), wants)) serve(lane, bytes)
     if (waiting.size > 0 && timer === undefined) timer = setTimeout(tick, TICK_MS, now() + TICK_MS)
   }
   const tick = (dueAt: number): void => {
     timer = undefined
-    pace.woke(Math.max(0, now() - dueAt))
+    control.woke(Math.max(0, now() - dueAt))
     share()
   }
 
   return {
     get free() {
-      return pace.free(now())
+      return control.free(now())
     },
     lane() {
       /** When this sender began to wait for credit. */
@@ -89,13 +84,13 @@ export function createPacer(now: () => Millis): Pacer {
             share()
           }),
         came(bytes) {
-          pace.came(now(), lane, bytes)
+          control.came(now(), lane, bytes)
           share()
         },
         settled(awaited) {
           since = undefined
           if (awaited > 0) return
-          pace.settled(lane)
+          control.settled(lane)
           share()
         },
       }
@@ -104,7 +99,7 @@ export function createPacer(now: () => Millis): Pacer {
     heard(download, bytes, busy) {
       if (busy) busyDownloads.add(download)
       else busyDownloads.delete(download)
-      pace.heard(now(), bytes, busyDownloads.size > 0)
+      control.heard(now(), bytes, busyDownloads.size > 0)
     },
   }
 }

@@ -114,10 +114,7 @@ export function createPartReader(): PartReader {
   }
 }
 
-/**
- * Flow control for a download: tells a peer how many more bytes it may send (its credit), as this node's rate limits
- * and link speed allow.
- */
+/** Flow control for a download: grants a peer credit, as this node's rate limits and link speed allow. */
 export interface CreditGranter {
   /** Recomputes how many bytes the sender may send, after a new request or a change of limits. */
   consider(): void

@@ -119,8 +119,8 @@ export function createPeerSelector(init: {
     // Retry timed-out peers one at a time: on a slow link, concurrent handshakes starve each other.
     const late = [...connecting].some(backoff.wasLate) ? [] : init.random.shuffle(candidates.filter(backoff.wasLate))
     const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
-    // Reserve a connection for a seed (a peer with the whole image) only if the download is large or stalled. Do not
-    // reserve one if many downloaders compete for each seed.
+    // Reserve a connection for a seed only if the download is large or stalled. Do not reserve one if many downloaders
+    // compete for each seed.
     const isCrowd = providers.length > MAX_PEERS * Math.max(1, providers.filter(init.isSeed).length)
     const wantsSeed = (enough >= TARGET_PEERS || idle > 1) && !isCrowd && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []

@@ -31,8 +31,8 @@ export interface ReceivedHints {
 export interface ChannelHints {
   hear(like: Hint): void
   /**
-   * Encodes a chunk as a patch against the data that the peer says it has (its hint). Returns undefined if there is no
-   * hint, the hint matches no part of the chunk, or the peer is over its rate limit.
+   * Encodes a chunk as a patch against the data in the peer's hint. Returns undefined if there is no hint, the hint
+   * matches no part of the chunk, or the peer is over its rate limit.
    */
   patch(index: number, chunk: Uint8Array): Uint8Array | undefined
   has(index: number): boolean

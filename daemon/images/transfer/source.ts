@@ -88,8 +88,8 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
     const { peer } = channel
     const granter = createCreditGranter({ ...init, channel, asked: () => init.asked(peer) })
     /**
-     * The chunks for which this peer was sent a delta hint (hashes of similar local data), so that it can reply with a
-     * patch. Undefined while hints are not used with this peer.
+     * The chunks for which this peer was sent a delta hint, so that it can reply with a patch. Undefined while hints
+     * are not used with this peer.
      */
     let hinted: Set<number> | undefined
     /** The previous send, which the next one waits for. */

@@ -160,8 +160,8 @@ export class Quorum {
   }
 
   /**
-   * Sends the committed value that starts an epoch (a period with fixed voters) to that epoch's live voters, in case
-   * they missed it. Failures are only logged.
+   * Sends the committed value that starts an epoch to that epoch's live voters, in case they missed it. Failures are
+   * only logged.
    */
   async install(first: LedgerValue, signal: AbortSignal): Promise<void> {
     const { members, log } = this.#deps

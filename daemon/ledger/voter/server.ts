@@ -25,10 +25,7 @@ import type { LedgerTable } from '../group-ledgers.ts'
 import { needsMemberProposers, proxyAccept } from '../legacy/member-proposers.ts'
 import { createAskerCheck } from './askers.ts'
 
-/**
- * The time limit for verifying a peer's report that the ledger has a new epoch (voter configuration). On a timeout, the
- * peer retries.
- */
+/** The time limit for verifying a peer's report that the ledger has a new epoch. On a timeout, the peer retries. */
 const VERIFY_TIMEOUT_MS = 5_000
 /**
  * The server yields to the event loop before sending an answer larger than this, because encrypting a whole batch of

@@ -1,5 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { Connection, ConnectionEncrypter, ConnectionProtector, MultiaddrConnection } from '@libp2p/interface'
+import type {
+  Connection,
+  ConnectionEncrypter,
+  ConnectionProtector,
+  MultiaddrConnection,
+  SecuredConnection,
+} from '@libp2p/interface'
 import { connectionField, type Piece } from '../libp2p/patches/index.ts'
 
 /*
@@ -111,14 +117,13 @@ export function limitedProtector(protector: ConnectionProtector): ConnectionProt
 
 /** Limits each connection's decrypted input, from the end of the handshake until `liftInputLimit` is called. */
 export function limitedEncrypter(encrypter: ConnectionEncrypter): ConnectionEncrypter {
-  for (const method of ['secureInbound', 'secureOutbound'] as const) {
-    const secure = encrypter[method].bind(encrypter)
-    const limited = async (connection: MultiaddrConnection, options: Parameters<typeof secure>[1]) => {
-      const secured = await secure(connection, options)
-      limitInput(secured.conn, ADMISSION_BYTES)
-      return secured
-    }
-    Object.assign(encrypter, { [method]: limited })
+  const limited = (secured: SecuredConnection): SecuredConnection => {
+    limitInput(secured.conn, ADMISSION_BYTES)
+    return secured
   }
-  return encrypter
+  return {
+    ...encrypter,
+    secureInbound: (connection, options) => encrypter.secureInbound(connection, options).then(limited),
+    secureOutbound: (connection, options) => encrypter.secureOutbound(connection, options).then(limited),
+  }
 }

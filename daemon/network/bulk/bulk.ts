@@ -72,7 +72,7 @@ export function createBulk(init: BulkInit): Bulk {
   const offers = new Map<string, IssuedOffer>()
   const open = new Map<Session, Set<TLSSocket>>()
   const unreached = new Map<NodeId, number>()
-  /** Maps each TLS connection to the single-use pre-shared key (the offer) that it used. */
+  /** Maps each TLS connection to the offer that it used. */
   const taken = new WeakMap<TLSSocket, IssuedOffer>()
   const memory = createFrameMemory()
   /** Connections that have not finished their handshake, by remote address and port. */

@@ -136,8 +136,8 @@ function earlierOf(app: AppState, { value: whole, plan }: GroupState, hosts: rea
   const target = app.target?.image
   const own = app.history
   const isDone = (past: HistoryEntry): boolean => (past.end ?? app).phase === 'done'
-  // A plan's `lineage` (its list of earlier images) needs no `isDone` filter. It lists only completed rollouts, and a
-  // rollout's outcome cannot change once the next one has started.
+  // A plan's `lineage` needs no `isDone` filter. It lists only completed rollouts, and a rollout's outcome cannot
+  // change once the next one has started.
   const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
     .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)

@@ -99,7 +99,7 @@ export function createLayerImages(
 /** Whether hosts must install this image before they can install the plan's target image. */
 const isBarrier = (plan: Plan, image: Digest): boolean => barriersOf(plan).some(past => past.image === image)
 
-/** Whether the plan installs this image, either as its target or as a required intermediate image (a barrier). */
+/** Whether the plan installs this image, either as its target or as a barrier. */
 const installs = (plan: Plan, image: Digest): boolean =>
   image === plan.image || (image !== plan.previous && isBarrier(plan, image))
 

@@ -73,8 +73,8 @@ export interface LayerHost {
 /** A ledger's state, as passed to the layers that follow that ledger. */
 export interface ObservedLedger extends EffectiveLedger {
   /**
-   * This host's name and tags, for matching plans' selectors. Omitted for a local ledger (one that this host keeps
-   * alone), where only the current plan applies.
+   * This host's name and tags, for matching plans' selectors. Omitted for a local ledger, where only the current plan
+   * applies.
    */
   readonly host?: HostLabels
   /**

@@ -106,8 +106,8 @@ export function createLayer(init: LayerInit): Layer {
   }
 
   /**
-   * Passes the current slot's taints (reasons to reinstall it) to the state machine. Runs again when the next taint is
-   * due, as when a hotfix expires.
+   * Passes the current slot's taints to the state machine. Runs again when the next taint is due, as when a hotfix
+   * expires.
    */
   const checkTaints = (): void => {
     if (signal.aborted) return

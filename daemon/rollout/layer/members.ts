@@ -62,7 +62,7 @@ export function createLayerMembers(
   // Only the first few neighbours are asked, so devices come last: they may be offline although listed as alive.
   const peersToAsk = (): NodeId[] => directory.alivePeers().sort((a, b) => Number(isDevice(a)) - Number(isDevice(b)))
   // A daemon that has just started may still be connecting, so it does not count as cut off yet. This does not apply
-  // under a local plan (one that needs no voters), since devices that run such plans often start without a network.
+  // under a local plan, since devices that run such plans often start without a network.
   const isConnecting = (): boolean => host.localKeyOf(layer) === undefined && process.uptime() < CONNECTING_SECONDS
   const isInContact = async (signal: AbortSignal, needsPeer = false): Promise<boolean> => {
     const all = known(labels().group)?.voters ?? []
@@ -88,8 +88,8 @@ export function createLayerMembers(
     async unavailable(driver, byApp, signal) {
       const isLocal = host.localKeyOf(layer) !== undefined
       if (!isLocal && !(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
-      // When this host is replaced by launching a successor (a surge), it keeps serving until the successor takes over,
-      // so count only the hosts that are down.
+      // When this host is replaced in a surge, it keeps serving until the successor takes over, so count only the hosts
+      // that are down.
       if (driver.surge !== undefined) return directory.down(labels().group)
       if (byApp) return directory.notServingByApp(labels().group, network.self)
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)

@@ -12,8 +12,8 @@ import {
 import type { AppState, PlanLookup } from '../../../rollout/index.ts'
 
 /**
- * Warn about a barrier (an image that hosts must not skip) once it is this many generations old. That leaves a few
- * rollouts before it drops out of the ledger's history.
+ * Warn about a barrier once it is this many generations old. That leaves a few rollouts before it drops out of the
+ * ledger's history.
  */
 const WARN_AFTER_GENERATIONS = 12
 
@@ -45,8 +45,8 @@ const oldHostsOf = (
     }))
 
 /**
- * Lists the barriers (images that an upgrade must not skip) that have dropped out of the ledger's history or soon will,
- * each with the hosts that may still need to install it.
+ * Lists the barriers that have dropped out of the ledger's history or soon will, each with the hosts that may still
+ * need to install it.
  */
 export function expiringBarriersOf(
   app: AppState,

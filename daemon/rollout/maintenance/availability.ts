@@ -19,8 +19,8 @@ export interface HostAvailability {
    */
   isOutOfService(): boolean
   /**
-   * Returns why a layer's host promises (conditions that fleetd checks and repairs) are suspended, or null if they are
-   * active. Pass undefined for the promises that apply to the whole host.
+   * Returns why a layer's host promises are suspended, or null if they are active. Pass undefined for the promises that
+   * apply to the whole host.
    */
   promisesSuspended(layer: string | undefined): string | null
 }

@@ -91,8 +91,8 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
     throw atLimit.length > 0 ? layerLimitRefusal(app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
-  // If the placement is unchanged, a plan moves replicas only if they are pinned (have no failover) or a current host
-  // lacks the memory for the release. The voters make all other moves.
+  // If the placement is unchanged, a plan moves replicas only if they are pinned or a current host lacks the memory for
+  // the release. The voters make all other moves.
   const movesNow = wanted.pinned || hosts.some(host => host.lacksMemory && current.includes(host.node))
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }

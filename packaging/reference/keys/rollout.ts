@@ -1,12 +1,12 @@
 // Describes the `rollout` section of deploy.yaml.
-import { withQuickPace } from '../../../cli/apps/deploy/roll-out.ts'
+import { withAppDefaults } from '../../../cli/apps/deploy/roll-out.ts'
 import { coordination, strategy } from '../../../cli/input/values.ts'
 import { NO_GATES } from '../../../protocol/index.ts'
 import { formatDuration } from '../../../protocol/input/duration.ts'
 import { code } from '../markdown.ts'
 import type { Notes } from './types.ts'
 
-const PACE = withQuickPace({})
+const PACE = withAppDefaults({})
 const time = (ms: number): string => code(formatDuration(ms))
 
 export const ROLLOUT: Notes = {

@@ -20,8 +20,8 @@ export const PROMISE_TIMES_MS = {
   /** How often the uptime is persisted. */
   save: 10 * 60_000,
   /**
-   * How long the promise (a monitored condition on the host) must hold before an outage counts as over. A failure
-   * within this time belongs to the same outage, so the count of repair attempts is not reset.
+   * How long the promise must hold before an outage counts as over. A failure within this time belongs to the same
+   * outage, so the count of repair attempts is not reset.
    */
   settled: 5 * 60_000,
   /** The cap on the backoff between repairs. */

@@ -6,8 +6,8 @@ const HOUR_MS = 3_600_000
 const WINDOW_HOURS = 24
 
 /**
- * How many milliseconds a host promise (a health objective) was met and not met in each hour. `hour` counts from the
- * Unix epoch. Hours without data are omitted.
+ * How many milliseconds a host promise was met and not met in each hour. `hour` counts from the Unix epoch. Hours
+ * without data are omitted.
  */
 export const hoursSchema = z
   .array(z.object({ hour: fields.counter, kept: fields.counter, broken: fields.counter }))

@@ -43,7 +43,7 @@ export interface DriftOptions {
   /** Paths that the program may write to, including everything below them. */
   readonly ignore: readonly string[]
   /** Awaited with the size of each read, to limit the I/O rate. */
-  readonly pace: (bytes: number) => Promise<void>
+  readonly throttle: (bytes: number) => Promise<void>
 }
 
 /**
@@ -55,10 +55,12 @@ export async function driftOf(
   store: ImageSource,
   digest: Digest,
   directory: string,
-  { signal, ignore, pace }: DriftOptions,
+  { signal, ignore, throttle }: DriftOptions,
 ): Promise<Drift> {
   // Count each chunk twice for rate limiting, since the same bytes are also read from the slot.
-  const calls = chunkCalls(store, { before: chunks => pace(2 * chunks.reduce((sum, { length }) => sum + length, 0)) })
+  const calls = chunkCalls(store, {
+    before: chunks => throttle(2 * chunks.reduce((sum, { length }) => sum + length, 0)),
+  })
   const image = await layoutOf(store, digest)
   const scan = isSmall(image) && hasFewEntries(directory) ? findDrift : runDrift
   return scan({ image, directory, ignore }, calls, signal)

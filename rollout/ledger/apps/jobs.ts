@@ -4,7 +4,7 @@ import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import { activePhase, isForward } from '../rules/stages.ts'
 import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../state/value.ts'
-import { advance, giveUpForGood, notInRoster, unstalled, wrongPhase } from './progress.ts'
+import { advance, giveUpWithoutPause, notInRoster, unstalled, wrongPhase } from './progress.ts'
 import { openRunOf, runOf } from './runs.ts'
 
 // The ledger's rules for jobs. A host starts a run only after it has reserved that run in the ledger, and each
@@ -125,5 +125,5 @@ export function finish(before: AppState, plan: Plan | undefined, action: ActionO
   if (hasSucceeded(action)) return advance(app, plan)
   // End the rollout, but do not deny-list the image, which may be fine. For example, a pre-deploy migration also fails
   // if its database is down.
-  return giveUpForGood(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
+  return giveUpWithoutPause(app, plan, { code: 'pre-deploy-failed', node, detail: '', result: { outcome, code } })
 }

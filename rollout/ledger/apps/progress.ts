@@ -55,7 +55,7 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   // update later without preDeploy having run.
   const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
   if (needsHost && countSettled(app).ok === 0) {
-    return giveUpForGood({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
+    return giveUpWithoutPause({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
   }
   const { placement, assignment } = app
   const undeployedFrom = isUndeployment(plan.version) ? (app.undeployedFrom ?? { placement, assignment }) : null
@@ -80,10 +80,7 @@ export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'place
   return { placement: plan.placement, assignment: plan.assignment ?? null }
 }
 
-/**
- * Marks the plan's nodes that were written off (given up as lost). They can get no permit, so the rollout must not wait
- * for them.
- */
+/** Marks the plan's nodes that were written off. They can get no permit, so the rollout must not wait for them. */
 export const withoutWrittenOff = (app: AppState, { roster }: Plan): AppState => ({
   ...app,
   writtenOff: roster.reduce(
@@ -103,7 +100,7 @@ export function giveUp(app: AppState, plan: Plan, reason: Reason): AppState {
 }
 
 /** Like `giveUp`, but aborts instead of pausing. Used for a rollout that could never resume. */
-export function giveUpForGood(app: AppState, plan: Plan, reason: Reason): AppState {
+export function giveUpWithoutPause(app: AppState, plan: Plan, reason: Reason): AppState {
   const ended = giveUp(app, plan, reason)
   return ended.phase === 'paused'
     ? { ...ended, phase: 'aborted', resumeTo: null, target: held(app.target, 'aborted', app.terms!) }
@@ -160,8 +157,8 @@ export function released(before: AppState, plan: Plan, permit: Permit, action: A
 }
 
 /**
- * Updates a rollout after a node is written off (declared lost). `permits` are those that the node held. A canary lost
- * during its update counts as failed.
+ * Updates a rollout after a node is written off. `permits` are those that the node held. A canary lost during its
+ * update counts as failed.
  */
 export function writtenOff(
   app: AppState,

@@ -31,8 +31,8 @@ function lift(hold: Hold | null, { select }: Terms): Hold | null {
 }
 
 /**
- * Returns the app's target (the image to run, and on which hosts) after a rollout completes. If the image is unchanged,
- * the plan's hosts are added to those already covered.
+ * Returns the app's target after a rollout completes. If the image is unchanged, the plan's hosts are added to those
+ * already covered.
  */
 export function completed(target: Target | null, terms: Terms): Target {
   const { image, select, isRestart } = terms

@@ -19,7 +19,7 @@ import { type LocalLedger, localGenesis } from './ledger.ts'
 export interface LocalState {
   /**
    * The starting value of each app's local ledger, which this node keeps by itself. A plan is refused unless its
-   * generation (rollout number) is higher than this value's.
+   * generation is higher than this value's.
    */
   readonly initial: LocalLedger
   /** One local ledger per app, in ascending order of generation. */

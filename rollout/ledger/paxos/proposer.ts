@@ -91,8 +91,8 @@ interface State {
   readonly timer: ProposerTimer
   epoch: Epoch
   /**
-   * The first ledger value of the next epoch (set of voters), if sending it to those voters timed out. The timeout may
-   * mean that they have already been replaced in a later epoch.
+   * The first ledger value of the next epoch, if sending it to those voters timed out. The timeout may mean that they
+   * have already been replaced in a later epoch.
    */
   unopened?: LedgerValue
   /** The current phase. Undefined during a backoff, and after the proposer has finished. */

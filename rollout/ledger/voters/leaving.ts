@@ -2,8 +2,8 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { LedgerValue } from '../state/value.ts'
 
 // Lets a member leave without costing a ledger its quorum. If the member agreed to become a voter, a delayed proposal
-// could make it one after it has left. Such a proposal can commit only in the epoch (voter configuration) in which the
-// member was chosen, so the member waits for that epoch to end.
+// could make it one after it has left. Such a proposal can commit only in the epoch in which the member was chosen, so
+// the member waits for that epoch to end.
 
 /**
  * Decides a leaving member's next step. `value` is from a quorum read that began after the member stopped accepting

@@ -30,14 +30,14 @@ const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
 /** The size limit for the encoded apps in a recovery. Their histories are trimmed to fit. */
 const APPS_BYTES = 96 * 1024
 /**
- * A recovery jumps ahead by a random number of eras (blocks of ERA epochs), with this many choices. Competing
- * recoveries thus land in different eras. A host enters an era only with its signed recovery, so it cannot slip from
- * one recovered ledger to the other.
+ * A recovery jumps ahead by a random number of eras, with this many choices. Competing recoveries thus land in
+ * different eras. A host enters an era only with its signed recovery, so it cannot slip from one recovered ledger to
+ * the other.
  */
 const ERA_CHOICES = 10_000
 /**
- * The upper bound of the random number `chance`. That number picks a recovered ledger's era (a range of epochs) and its
- * epoch within the era, which breaks a tie if two recoveries pick the same era.
+ * The upper bound of the random number `chance`. That number picks a recovered ledger's era and its epoch within the
+ * era, which breaks a tie if two recoveries pick the same era.
  */
 export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
@@ -119,8 +119,7 @@ export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
 ): Recovery {
-  // Advance by at least two eras (blocks of ERA epochs), to avoid colliding with a recovery by fleetd 0.1, which always
-  // advances by one.
+  // Advance by at least two eras, to avoid colliding with a recovery by fleetd 0.1, which always advances by one.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
   const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations

@@ -28,7 +28,13 @@ const LEDGER = await fake.handlers['GET /v1/ledger/:group']({ params: { group: '
 const VOTERS = [ALPHA, BETA, GAMMA].map(({ id: node, name }) => ({ node, name }))
 
 const peer = ({ id: node, name, status, addrs }: MemberView, change: Partial<PeerCheck> = {}): PeerCheck => ({
-  ...{ node, name, status, addresses: addrs, port: 'open', silence: null, back: 'open' },
+  node,
+  name,
+  status,
+  addresses: addrs,
+  port: 'open',
+  silence: null,
+  back: 'open',
   clock: { aheadMs: 3, errorMs: 1 },
   ...change,
 })
@@ -38,8 +44,15 @@ const ledger = (change: Partial<LedgerView> = {}): LedgerFact => ({
 })
 
 const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): HostSharedUser => ({
-  ...{ node, name, group, unprivileged, apps: ['blog', 'shop'], exposed: ['shop'], uid: 65_534 },
-  ...{ message: 'they share', remedy: 'set run.user' },
+  node,
+  name,
+  group,
+  unprivileged,
+  apps: ['blog', 'shop'],
+  exposed: ['shop'],
+  uid: 65_534,
+  message: 'they share',
+  remedy: 'set run.user',
 })
 
 /** A member whose fleetd runs from an image in its agent layer, as it does after an upgrade rollout. */
@@ -80,7 +93,9 @@ const apart = (...ahead: readonly number[]): PeerCheck[] =>
     .slice(0, ahead.length)
     .map((each, at) => peer(each, { clock: { aheadMs: ahead[at]!, errorMs: 10 } }))
 const rollout = (change: Partial<RolloutStatusView>): RolloutStatusView => ({
-  ...{ ...fake.status, generation: 7, phase: 'rolling' },
+  ...fake.status,
+  generation: 7,
+  phase: 'rolling',
   ...change,
 })
 
@@ -197,7 +212,10 @@ const reconfigured = (of: MemberView): MemberView => ({
 })
 
 const asked = (problems: readonly (string | null)[], recover: string | null): GroupVoters => ({
-  ...{ group: 'web', epoch: 2, recover, local: false },
+  group: 'web',
+  epoch: 2,
+  recover,
+  local: false,
   voters: VOTERS.map((voter, at) => ({ ...voter, problem: problems[at]! })),
 })
 

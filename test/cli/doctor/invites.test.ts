@@ -7,7 +7,9 @@ const host = (name: string, joinedAt = 0, revoked = false) => ({ id: `id-${name}
 
 function findings(invite: object, features = ['invites'], at = 0): string {
   const facts = {
-    ...{ info: { name: 'a' }, checkup: { at }, members: [{ name: 'm', status: 'alive', features }] },
+    info: { name: 'a' },
+    checkup: { at },
+    members: [{ name: 'm', status: 'alive', features }],
     invites: [{ id: 'abcd', once: false, expires: 100, revocation: null, hosts: [], ...invite }],
   } as unknown as Facts
   return INVITES.inspect(facts)

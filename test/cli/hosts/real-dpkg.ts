@@ -43,7 +43,9 @@ export async function hostWithDpkg() {
   }
 
   return {
-    ...{ world, root, build },
+    world,
+    root,
+    build,
     /** Runs a script that can call the host's dpkg and apt-get. */
     run: (script: string) => sh(root, `PATH=${bin}:$PATH; exec 2>/dev/null; ${script}`),
     /** Replaces the content of the mirror. */

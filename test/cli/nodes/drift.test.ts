@@ -20,7 +20,11 @@ beforeEach(async () => {
     ['activated', 'shop:v2 runs'],
   ] as const) {
     const next = nextEntry(tail, 1_700_000_000_000 as Millis, {
-      ...{ kind, text, subject: 'web', by: kind === 'plan-accepted' ? 'ab'.repeat(32) : '', detail: {} },
+      kind,
+      text,
+      subject: 'web',
+      by: kind === 'plan-accepted' ? 'ab'.repeat(32) : '',
+      detail: {},
     })
     fake.log.push(next.line)
     tail = next.tail

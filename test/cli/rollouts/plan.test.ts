@@ -58,7 +58,11 @@ const compose = (size: number, request: PlanRequest, budget?: number | string, g
   composePlan(draft(size), request, { policy: policy(budget), groupSize, now: 0 as Millis, tagOf, classOf })
 
 const past = (fill: string, more: Partial<RolloutDraft['lineage'][number]> = {}): RolloutDraft['lineage'][number] => ({
-  ...{ image: image(fill), version: `shop:${fill}`, barrier: false, reversible: true, ...more },
+  image: image(fill),
+  version: `shop:${fill}`,
+  barrier: false,
+  reversible: true,
+  ...more,
 })
 
 test('a plan records which earlier images a host must not skip when it catches up', () => {

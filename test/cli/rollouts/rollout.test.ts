@@ -25,16 +25,19 @@ test('start signs and submits a plan with the default settings', async () => {
   expect(status.generation).toBe(1)
   expect(fake.plans).toHaveLength(1)
   expect(fake.plans[0]).toMatchObject({
-    ...{ group: 'web', generation: 1, layer: 'app', version: 'shop:v2', previous: null, strategy: 'rolling' },
-    ...{
-      canary: 0,
-      maxUnavailable: 1,
-      minHealthy: 30_000,
-      deadline: 300_000,
-      maxFailed: 2,
-      force: false,
-      reason: 'try',
-    },
+    group: 'web',
+    generation: 1,
+    layer: 'app',
+    version: 'shop:v2',
+    previous: null,
+    strategy: 'rolling',
+    canary: 0,
+    maxUnavailable: 1,
+    minHealthy: 30_000,
+    deadline: 300_000,
+    maxFailed: 2,
+    force: false,
+    reason: 'try',
   })
   expect(new Set(fake.plans[0]!.roster)).toEqual(new Set(fake.members.map(({ id }) => id)))
 })
@@ -50,15 +53,13 @@ test('start copies its flags into the plan', async () => {
     ...['--min-healthy', '2s', '--deadline', '8s', '--max-failed', '5', '--select', 'rack=1', '--force'],
   )
   expect(fake.plans[0]).toMatchObject({
-    ...{
-      strategy: 'canary',
-      canary: 2,
-      maxUnavailable: 1,
-      minHealthy: 2_000,
-      deadline: 8_000,
-      maxFailed: 5,
-      force: true,
-    },
+    strategy: 'canary',
+    canary: 2,
+    maxUnavailable: 1,
+    minHealthy: 2_000,
+    deadline: 8_000,
+    maxFailed: 5,
+    force: true,
   })
   expect(fake.plans[0]!.roster).toHaveLength(2)
 })
@@ -254,8 +255,16 @@ test('undo needs --force to roll back past an aborted irreversible image', async
   await ctl.json(...start('--detach'))
   fake.status = { ...fake.status, generation: 3, phase: 'done', repeat: null }
   fake.history = (['done', 'aborted', 'done'] as const).map((phase, at) => ({
-    ...{ generation: at + 1, plan: fake.status.image!.digest, layer: 'app', image: fake.status.image!, phase },
-    ...{ since: 0, at: 0, reason: '', ok: 1, failed: 0 },
+    generation: at + 1,
+    plan: fake.status.image!.digest,
+    layer: 'app',
+    image: fake.status.image!,
+    phase,
+    since: 0,
+    at: 0,
+    reason: '',
+    ok: 1,
+    failed: 0,
   }))
   const draft = fake.handlers['GET /v1/rollouts/:group/draft']
   fake.handlers['GET /v1/rollouts/:group/draft'] = async (...args) => ({

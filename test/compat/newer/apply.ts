@@ -12,5 +12,5 @@ export const apply: typeof applyAsToday = (value, action, plan) => {
   const { quota } = value as { quota?: unknown }
   process.stdout.write(`generation ${value.generation} has quota ${JSON.stringify(quota)}\n`)
   const result = applyAsToday(value, action, plan)
-  return isRefusal(result) || value.voters.length > 1 ? result : { ...result, ...{ quota: { hosts: [7] } } }
+  return isRefusal(result) || value.voters.length > 1 ? result : { ...result, quota: { hosts: [7] } }
 }

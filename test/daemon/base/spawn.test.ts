@@ -37,7 +37,13 @@ test("a child spawned without bash inherits /dev/null in place of the database's
 
 test('passes exactly the given environment, without exposing values in argv', async () => {
   const env = {
-    ...{ '-u': 'x', 'a.b': '', FLEET_ENV_1: 'own', IFS: ':', UID: '7', BASH_ENV: '/missing', KEY: 'hunter2' },
+    '-u': 'x',
+    'a.b': '',
+    FLEET_ENV_1: 'own',
+    IFS: ':',
+    UID: '7',
+    BASH_ENV: '/missing',
+    KEY: 'hunter2',
     TEXT: `two  words\n"quoted" \\c # \${FLEET_ENV_0} $HOME é`,
   }
   const child = await start(['/usr/bin/env', '-0'], { env })

@@ -15,8 +15,12 @@ function hostWith(own: number, peers: (number | string)[], expectsPeers = false)
     return encode(typeof hours === 'string' ? hours : timeAt(hours))
   }
   const clock = new FleetClock({
-    ...{ network: { serve() {}, request }, peers: () => [...world.peers.keys()], expectsPeers, log: { warn() {} } },
-    ...{ wall: () => timeAt(world.own), monotonic: () => world.elapsed },
+    network: { serve() {}, request },
+    peers: () => [...world.peers.keys()],
+    expectsPeers,
+    log: { warn() {} },
+    wall: () => timeAt(world.own),
+    monotonic: () => world.elapsed,
   } as never)
   const hoursAhead = () => (clock.now() - timeAt(0)) / HOUR
   return { world, clock, hoursAhead, confirmed: () => clock.confirm().then(hoursAhead) }

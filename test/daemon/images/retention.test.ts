@@ -34,7 +34,10 @@ function retained(minFree: number): { readonly gone: Digest[]; readonly retentio
     remove: async ({ images }: Pick<Collection, 'images' | 'chunks'>) => void gone.push(...images),
   } as Partial<ImageStore> as ImageStore
   retention = createRetention({
-    ...{ store, directory, log: quiet, now: () => millis(Date.now()) },
+    store,
+    directory,
+    log: quiet,
+    now: () => millis(Date.now()),
     pins: { all: () => [], has: () => false, set: async () => undefined },
     limits: () => ({ quota: { bytes: Number.MAX_SAFE_INTEGER }, minFree: { bytes: minFree } }),
     needed: () => [],

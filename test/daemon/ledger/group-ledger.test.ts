@@ -42,13 +42,19 @@ function follower(value: LedgerValue, answer: () => Promise<object | undefined> 
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const deps = {
-    ...{ network: { self: NODES[3] }, random: { int: () => 1 }, stopping: {}, onValue() {}, log: { debug() {} } },
+    network: { self: NODES[3] },
+    random: { int: () => 1 },
+    stopping: {},
+    onValue() {},
+    log: { debug() {} },
     members: { isGroup: () => true, isOldRelease: () => false },
     plans: new Map(),
   }
   const asked: string[] = []
   const view = {
-    ...{ value, lastVoters: () => value, isKnownEra: () => true },
+    value,
+    lastVoters: () => value,
+    isKnownEra: () => true,
     isBehind: ({ version }: LedgerValue): boolean => version > view.value.version,
   }
   const ledger = Object.assign(new GroupLedger('web', deps as never), {

@@ -47,7 +47,10 @@ async function startFleet(policy = {}) {
       ),
     )
   return {
-    ...{ voters, holder, rogue, send },
+    voters,
+    holder,
+    rogue,
+    send,
     ledger: () => voters[0]!.quorum.read(soon()),
     propose: (action: object) => rogue.groups.propose('web', action as LedgerAction, soon()),
   }
@@ -59,7 +62,12 @@ function signed(verb: Order['verb'], rest = {}, at = now()) {
   return { ...abort, type: verb, order: order.bytes, signedAt: at }
 }
 const accept = (value: LedgerValue, action?: LedgerAction): VoterRequest => ({
-  ...{ type: 'accept', group: 'web', epoch: 2, ballot: { round: 50, node: ROGUE }, value, plan: null },
+  type: 'accept',
+  group: 'web',
+  epoch: 2,
+  ballot: { round: 50, node: ROGUE },
+  value,
+  plan: null,
   change: action === undefined ? null : { from: running, action },
 })
 

@@ -48,7 +48,10 @@ export function ledgerPeers(policy = {}) {
   const find = (id: NodeId) => {
     const body = { node: id, invite: new Uint8Array(1), ...(old.certified.has(id) ? {} : { signsOrders: true }) }
     return {
-      ...{ id, group: 'web', status: isUp(id) ? 'alive' : 'failed', replaces: null },
+      id,
+      group: 'web',
+      status: isUp(id) ? 'alive' : 'failed',
+      replaces: null,
       features: old.announced.has(id) ? [] : ['signed-orders'],
       certificate: sign(CERTIFICATE, of.id, now(), body as never, [of.operator]).bytes,
     }
@@ -68,22 +71,28 @@ export function ledgerPeers(policy = {}) {
     const writeDurably = async (name: string, bytes: Uint8Array) => void disk.set(name, bytes)
     const handovers = new HandoverStore({ readFile, writeDurably, async forbidDowngrade() {} }, trust)
     const context = {
-      ...{ network, trust, plans, handovers, now, latest: now, random: seededRandom(at), log: quiet },
+      network,
+      trust,
+      plans,
+      handovers,
+      now,
+      latest: now,
+      random: seededRandom(at),
+      log: quiet,
       members: {
-        ...{
-          isGroup: group => group !== 'made-up',
-          addresses: () => [],
-          neighbours: others,
-          alive: others,
-          isAlive: isUp,
-        },
+        isGroup: group => group !== 'made-up',
+        addresses: () => [],
+        neighbours: others,
+        alive: others,
+        isAlive: isUp,
         isDown: node => !isUp(node),
         isMember: node => ids.includes(node),
         isOldRelease: node => old.announced.has(node),
         takeDeltas: () => old.announced.size === 0,
       },
       dataDir: {
-        ...{ readFile, writeDurably },
+        readFile,
+        writeDurably,
         peers: { load: async () => [] },
         ledger: {
           load: group => readFile(`ledger/${group}`),
@@ -99,7 +108,11 @@ export function ledgerPeers(policy = {}) {
     serveVoter(context, groups)
     const ignore = () => undefined
     await network.start({
-      ...{ linkUp: ignore, linkDown: ignore, frame: ignore, heard: ignore, discovered: ignore },
+      linkUp: ignore,
+      linkDown: ignore,
+      frame: ignore,
+      heard: ignore,
+      discovered: ignore,
       gossip: (topic, message, from) =>
         topic === 'deltas' ? groups.hear(message.subarray(1), from) : groups.gossip(message),
     })

@@ -26,12 +26,17 @@ const startV3 = (): Group => onV2().start('v3', after('v1', 'v2'))
 /** A member that stores the versions in `has`. If it `runs` a version, it has the layer. */
 const host = (at: number, has: string[] = [], { runs, ...rest }: Partial<MemberSnapshot> & { runs?: string } = {}) =>
   memberView(`n${at}`, {
-    ...{ id: NODES[at]!, group: 'web', features: [...FEATURES, RUNS_RELEASES], whole: has.map(image) },
+    id: NODES[at]!,
+    group: 'web',
+    features: [...FEATURES, RUNS_RELEASES],
+    whole: has.map(image),
     layers: runs === undefined ? [] : ([{ layer: 'app', digest: image(runs) }] as never),
     ...rest,
   })
 const viewOf = (self: MemberSnapshot, members: MemberSnapshot[]): RetentionView => ({
-  ...{ self: self.id, members, plans: knownPlans },
+  self: self.id,
+  members,
+  plans: knownPlans,
   isWhole: digest => self.whole.includes(digest),
 })
 

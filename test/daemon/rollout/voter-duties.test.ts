@@ -29,7 +29,14 @@ test('clearing the tag pattern cache does not cause a failover', async () => {
     .roll('v1', placed('hdd'))
     .roll('db1', { layer: 'db', ...placed('ssd') })
   const members = NODES.map(id => ({
-    ...{ id, name: id, group: 'web', zone: 'z', status: 'alive', drained: null, features: [RUNS_RELEASES], layers: [] },
+    id,
+    name: id,
+    group: 'web',
+    zone: 'z',
+    status: 'alive',
+    drained: null,
+    features: [RUNS_RELEASES],
+    layers: [],
     tags: { disk: id === second ? 'hdd' : 'ssd' },
   }))
   const propose = vi.fn(async () => ({ type: 'no-quorum' }))

@@ -90,7 +90,10 @@ function sampled(): Uint8Array[] {
 function ask({ method, path, body }: Call, socketPath: string): Promise<{ status: number; text: string }> {
   return new Promise((resolve, reject) => {
     const asked = request({
-      ...{ socketPath, path, method, agent },
+      socketPath,
+      path,
+      method,
+      agent,
       headers: body === undefined ? {} : { 'content-type': 'application/json', 'content-length': body.byteLength },
     })
     asked.once('error', reject)

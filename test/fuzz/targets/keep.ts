@@ -17,7 +17,11 @@ import { assertSame, crowd, HOSTILE, nils, type Target } from '../target.ts'
 import { NODE, NOW } from '../world.ts'
 
 const line = nextEntry({ seq: 0, hash: auditGenesis(NODE) }, NOW, {
-  ...{ kind: 'plan-refused', subject: 'web', by: '', text: 'no', detail: { plan: image('p') } },
+  kind: 'plan-refused',
+  subject: 'web',
+  by: '',
+  text: 'no',
+  detail: { plan: image('p') },
 }).line
 
 /** Fuzzes the decoders of audit log requests and responses, including the lines of another node's log. */
@@ -67,12 +71,21 @@ const kept: DriftReport = {
   consent: { until: NOW, plan: image('v1'), reason: 'asked', by: 'ab' },
   drainFailure: '',
   drain: {
-    ...{ act: 'stay', token: 7, since: NOW, reason: 'a new disk', by: 'ab' },
-    ...{ failure: '', waitingFor: '' },
+    act: 'stay',
+    token: 7,
+    since: NOW,
+    reason: 'a new disk',
+    by: 'ab',
+    failure: '',
+    waitingFor: '',
   },
   layers: [
     {
-      ...{ layer: 'app', image: image('v1'), version: 'shop:v1', since: NOW, until: null },
+      layer: 'app',
+      image: image('v1'),
+      version: 'shop:v1',
+      since: NOW,
+      until: null,
       marks: [{ why: 'hotfix', reason: 'ticket 812', by: 'ab', at: NOW, due: NOW }],
       compared: { at: NOW, files: 1, bytes: 2, differences: [{ path: 'a/b', what: 'content' }], total: 1, error: null },
     },
@@ -97,8 +110,17 @@ export const keptReport: Target = {
 }
 
 const evidence: Evidence = {
-  ...{ format: 'fleetd/evidence/1', node: NODE, name: 'web-1', layer: 'app', image: image('v1'), version: null },
-  ...{ slot: 'a', at: NOW, cause: 'failed', reason: 'http 500', log: 'x' },
+  format: 'fleetd/evidence/1',
+  node: NODE,
+  name: 'web-1',
+  layer: 'app',
+  image: image('v1'),
+  version: null,
+  slot: 'a',
+  at: NOW,
+  cause: 'failed',
+  reason: 'http 500',
+  log: 'x',
   program: { state: 'backoff', reason: 'exit code 3' },
   health: { health: 'failing', reason: 'http 500' },
   drift: { total: 1, differences: [{ path: 'a', what: 'content', content: 'eA==' }] },

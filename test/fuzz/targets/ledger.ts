@@ -34,14 +34,12 @@ const granted = applied(started, grant)
 const ballot = { round: 3, node: NODES[0]! }
 const head = { group: 'web', epoch: 1 }
 const placed = plan({
-  ...{
-    generation: 2,
-    layer: 'db',
-    image: image('db'),
-    roster: [NODES[1]!],
-    maxUnavailable: 1,
-    assignment: [NODES[1]!],
-  },
+  generation: 2,
+  layer: 'db',
+  image: image('db'),
+  roster: [NODES[1]!],
+  maxUnavailable: 1,
+  assignment: [NODES[1]!],
   placement: { replicas: 1, tags: [['disk', 'ssd']], hosts: ['db1'], failover: 60_000 },
 })
 const RULES = { cap: () => 2, mayConvert: () => true }

@@ -15,7 +15,7 @@ const anyRecord = fc
     const statement = record(id, { epoch, seq, presence: left ? 'left' : 'here', tags: { tag: String(tag) } })
     return table => table.mergeRecord(statement)
   })
-const anyVitals = fc
+const anyHealthReport = fc
   .record({ node, epoch: small, seq: small, reason: fc.constantFrom('', 'x') })
   .map(({ node: id, ...rest }): Op => {
     const statement = healthReport(id, rest)
@@ -37,7 +37,7 @@ const anyDocument = fc.integer({ min: 0, max: 3 }).map((index): Op => {
   const id = record(nodeNumber(100 + index)).id
   return table => table.addDocument(id, Uint8Array.of(index))
 })
-const ops = fc.array(fc.oneof(anyRecord, anyVitals, anySuspicion, anyDismissal, anyDocument), { maxLength: 30 })
+const ops = fc.array(fc.oneof(anyRecord, anyHealthReport, anySuspicion, anyDismissal, anyDocument), { maxLength: 30 })
 
 const held = (table: MembershipTable): unknown => ({
   digests: table.digests(),

@@ -15,7 +15,14 @@ function replacement(node: string, token: number, at: number): Happening[] {
   ]
 }
 const seen = (asked: number, version: number, permits: number[], nextToken: number, more = {}): Sighting => ({
-  ...{ by: 'reader', asked, answered: asked + 20, epoch: 1, version, generation: 1, nextToken, permits },
+  by: 'reader',
+  asked,
+  answered: asked + 20,
+  epoch: 1,
+  version,
+  generation: 1,
+  nextToken,
+  permits,
   content: `${version} ${permits}`,
   ...more,
 })

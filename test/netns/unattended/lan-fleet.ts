@@ -58,7 +58,10 @@ export async function lanFleet(count: number, flags: readonly string[] = [], { h
 
   const ledger = (): Promise<LedgerView> => live[0]!.json('ledger', 'show', 'web')
   return {
-    ...{ box, live, add, ledger },
+    box,
+    live,
+    add,
+    ledger,
     status: (): Promise<RolloutStatusView> => live[0]!.json('rollout', 'status', '--group', 'web'),
     /** Writes a release, and returns the arguments that deploy it. */
     release(version: string, { check = 'true', hooks, rollout }: Release = {}): string[] {

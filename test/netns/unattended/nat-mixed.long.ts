@@ -38,7 +38,9 @@ describe.skipIf(lacks(...NAMESPACES))('hosts behind NAT in a fleet of mixed vers
       const programs = [relayProgram, FLEETD, V0_2.fleetd]
       const [relay, ...behindNat] = (await box.fleet(3, at => ({
         ...on(hosts[at]!),
-        ...{ group: 'web', program: programs[at]!, flags: ['--profile', 'lan'] },
+        group: 'web',
+        program: programs[at]!,
+        flags: ['--profile', 'lan'],
       }))) as [Daemon, Daemon, Daemon]
       await expectRelayed(relay, behindNat)
 

@@ -34,7 +34,9 @@ async function fleet(options: object = LOCAL) {
   for (const version of ['v1', 'v2']) await accepted(...deployOf(box, 'nav', version, options))
   const bundle = join(box.dir, 'nav.bundle')
   return {
-    ...{ box, hosts, accepted },
+    box,
+    hosts,
+    accepted,
     runs: (...versions: string[]) => expect.poll(() => running([hosts.ship!], 'nav'), POLL).toEqual(versions),
     /** Runs a command with --export while the device is offline, and imports the bundle there. */
     async byBundle(args: string[], outcome = 'done'): Promise<void> {

@@ -90,10 +90,23 @@ async function planOf(change: Partial<Plan>): Promise<Plan> {
   })
   return {
     ...NO_GATES,
-    ...{ group: 'web', layer: 'shop', generation: draft.generation, previous: draft.previous },
-    ...{ image: draft.image.digest, version: draft.image.version, roster: draft.roster.map(({ node }) => node) },
-    ...{ strategy: 'rolling', canary: 0, maxUnavailable: 1, maxFailed: 1, minHealthy: 300, deadline: 8_000 },
-    ...{ notAfter: millis(Date.now() + 86_400_000), force: false, reason: '', ...change },
+    group: 'web',
+    layer: 'shop',
+    generation: draft.generation,
+    previous: draft.previous,
+    image: draft.image.digest,
+    version: draft.image.version,
+    roster: draft.roster.map(({ node }) => node),
+    strategy: 'rolling',
+    canary: 0,
+    maxUnavailable: 1,
+    maxFailed: 1,
+    minHealthy: 300,
+    deadline: 8_000,
+    notAfter: millis(Date.now() + 86_400_000),
+    force: false,
+    reason: '',
+    ...change,
   }
 }
 

@@ -63,7 +63,9 @@ export function testShellCommands(host: EngineHost, names = Object.keys(SHELL_CO
     const { shell, run, config } = SHELL_COMMANDS[name]
     const files = {
       ...(shell === 'busybox' ? {} : hostProgram(`/bin/${shell}`)),
-      ...{ 'bin/sh': { link: shell }, 'bin/server': SERVER, 'bin/start': '#!/bin/sh\nserver\n:' },
+      'bin/sh': { link: shell },
+      'bin/server': SERVER,
+      'bin/start': '#!/bin/sh\nserver\n:',
     }
     expectExit(await host.deploy(name, { files, config, run }), 0)
     await eventually('the server to start', () => host.state(name, 'started'))

@@ -16,7 +16,9 @@ export async function builderFleet(box: Sandbox, flags: string[]) {
   const status = () => n0.json<{ phase: string; reason: string }>('rollout', 'status')
   await untilJoined()
   return {
-    ...{ n0, n1, status },
+    n0,
+    n1,
+    status,
     builder: () => builder,
     source: (name: string, bytes: number): string =>
       writeFiles(join(box.dir, name), { data: randomBytes(bytes).toString('base64') }),

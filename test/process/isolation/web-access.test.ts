@@ -92,7 +92,9 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     const { members } = JSON.parse((await get(NOBODY, '/v1/members')).body)
     expect(members).toContainEqual(
       expect.objectContaining({
-        ...{ name: 'n1', status: 'alive', health: 'failing' },
+        name: 'n1',
+        status: 'alive',
+        health: 'failing',
         layers: [expect.objectContaining({ version: 'shop:1' })],
       }),
     )

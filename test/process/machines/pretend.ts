@@ -43,7 +43,9 @@ function layerOf(kind: Kind, disk: PretendDisk): object {
   const begin = `if [ "$(${booted})" = "$FLEET_IMAGE" ]; then cp ${at}/slot ${at}/default; exit; fi; other=$(tr ab ba < ${at}/slot)`
   const end = `echo $other > ${at}/next; ${reboot}; sleep 600`
   return {
-    ...{ driver: 'exec', checks, ...(kind === 'exec' && { booted }) },
+    driver: 'exec',
+    checks,
+    ...(kind === 'exec' && { booted }),
     switch: `${begin}; cat root.img > ${at}/$other; echo $FLEET_IMAGE > ${at}/$other.image; ${end}`,
     undo: `${begin}; ${end}`,
   }
@@ -147,7 +149,11 @@ export class PretendMachine {
     }
     this.daemon = await this.box.start({
       ...(this.kind === 'serf' && { serfFlags: ['-config-file', disk.path('serf.json')] }),
-      ...{ name: this.name, group: 'web', port, join: [invite], flags: ['--tag', `host=${this.name}`] },
+      name: this.name,
+      group: 'web',
+      port,
+      join: [invite],
+      flags: ['--tag', `host=${this.name}`],
       layers: { os: layerOf(this.kind, disk) },
       within: ['unshare', ...namespaces, 'sh', '-ec', setUp.join('; '), 'sh'],
     })

@@ -59,7 +59,10 @@ export async function testApp(box: Sandbox, hosts: [Daemon, ...Daemon[]], name: 
     return bodies.flatMap((body, at) => (body === name ? [at] : []))
   }
   return {
-    ...{ port, hold, run, answering },
+    port,
+    hold,
+    run,
+    answering,
     deploy: (more: object) => deploy(hosts[0], directory, { name, group: 'web', run, ...more }),
     pidOn: async (host: number): Promise<number> => Number(await bodyAt(host, port, '/pid')),
     /** Waits until exactly `count` hosts serve the app and DNS lists the same hosts. Returns their indexes. */

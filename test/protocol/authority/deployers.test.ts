@@ -98,7 +98,9 @@ describe('release authorisation on a host', () => {
     (manifest: Manifest, endorser?: KeyPair, planner?: KeyPair, group = 'web', by = authority) =>
     (): void =>
       assertMayRun(by, {
-        ...{ manifest, layer: 'shop', group },
+        manifest,
+        layer: 'shop',
+        group,
         endorsement: endorser && sign(ENDORSEMENT, world.id, NOW, { image: image('v2') }, [endorser]).bytes,
         plan: planner && planBy(planner, { group }),
       })

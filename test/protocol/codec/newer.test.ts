@@ -115,7 +115,9 @@ describe('unknown enum values from a newer member', () => {
     const claim = (change: object) => openRecord(home.authority, signedRecord(home, edge, change), NOW).body
     const services = [{ name: 'feed', port: 443, protocol: 'quic' }]
     expect(claim({ class: 'edge', presence: 'napping', services })).toMatchObject({
-      ...{ class: 'edge', presence: 'here', services },
+      class: 'edge',
+      presence: 'here',
+      services,
     })
     expect(thrown(() => claim({ class: 'cloud' }))).toEqual(refusal('unauthorized'))
     expect(thrown(() => claim({ class: '\u001b[2J' }))).toEqual(refusal('corrupt'))
@@ -123,7 +125,13 @@ describe('unknown enum values from a newer member', () => {
 
   test('maps unrecognised health values in a health report to "unknown"', () => {
     const report = (health: string, state: string) => ({
-      ...{ node: host.id, epoch: 1, seq: 1, health, reason: '', images: [], taint: [] },
+      node: host.id,
+      epoch: 1,
+      seq: 1,
+      health,
+      reason: '',
+      images: [],
+      taint: [],
       layers: [{ layer: 'app', digest: null, version: null, state: 'migrating', progress: 1, health }],
       services: [{ name: 'feed', health, weight: 1 }],
       promises: [{ name: 'backup', state, reason: '' }],
@@ -138,9 +146,20 @@ describe('unknown enum values from a newer member', () => {
 
   test('accepts an evidence bundle whose "cause" field has an unrecognized value', () => {
     const evidence = {
-      ...{ format: 'fleetd/evidence/1', node: host.id, name: 'n1', layer: 'app', image: home.first.id, version: null },
-      ...{ slot: 'a', at: NOW, cause: 'migrated', reason: '', log: '', drift: null },
-      ...{ program: { state: 'running', reason: '' }, health: { health: 'passing', reason: '' } },
+      format: 'fleetd/evidence/1',
+      node: host.id,
+      name: 'n1',
+      layer: 'app',
+      image: home.first.id,
+      version: null,
+      slot: 'a',
+      at: NOW,
+      cause: 'migrated',
+      reason: '',
+      log: '',
+      drift: null,
+      program: { state: 'running', reason: '' },
+      health: { health: 'passing', reason: '' },
     }
     expect(openEvidence(Buffer.from(JSON.stringify(evidence)))).toEqual(evidence)
   })

@@ -4,7 +4,13 @@ import { causesOf } from '../../../rollout/index.ts'
 
 let seq = 0
 const entry = (kind: string, subject: string, detail: Record<string, string> = {}): AuditEntry => ({
-  ...{ seq: ++seq, at: seq as Millis, kind, subject, by: '', text: kind, detail },
+  seq: ++seq,
+  at: seq as Millis,
+  kind,
+  subject,
+  by: '',
+  text: kind,
+  detail,
   previous: '' as Digest,
 })
 const step = (kind: string, token: string, plan: string) =>

@@ -10,8 +10,11 @@ const MINUTE = 60_000
 const HOUR = 60 * MINUTE
 
 const plan = signPlan({
-  ...{ roster: NODES.slice(0, 2), canary: 1, soak: 10 * MINUTE },
-  ...{ deadline: 5 * MINUTE, progressDeadline: 10 * MINUTE },
+  roster: NODES.slice(0, 2),
+  canary: 1,
+  soak: 10 * MINUTE,
+  deadline: 5 * MINUTE,
+  progressDeadline: 10 * MINUTE,
 })
 const { body } = plan
 const started = applied(ledgerWith(), { type: 'start', plan, now: NOW })

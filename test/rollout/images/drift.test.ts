@@ -33,7 +33,8 @@ afterEach(async () => {
   await disk.close()
 })
 
-const drift = (ignore: string[] = []) => driftOf(store, image, slot, { signal, ignore, pace: async () => undefined })
+const drift = (ignore: string[] = []) =>
+  driftOf(store, image, slot, { signal, ignore, throttle: async () => undefined })
 const open = (path: string): void => chmodSync(join(slot, path), 0o755)
 const found = async (ignore: string[] = []): Promise<string[]> =>
   (await drift(ignore)).differences.map(({ path, what }) => `${what} ${path}`)
@@ -108,7 +109,7 @@ describe('drift detection', () => {
     mkdirSync(other)
     await unpackImage(store, digest, other, { signal })
     await seal(other, signal)
-    const compare = () => driftOf(store, digest, other, { signal, ignore: [], pace: async () => undefined })
+    const compare = () => driftOf(store, digest, other, { signal, ignore: [], throttle: async () => undefined })
     expect((await compare()).total).toBe(0)
     chmodSync(join(other, 'image'), 0o644)
     writeFileSync(join(other, 'image'), noise(100_000, 3))

@@ -54,9 +54,9 @@ async function slotOf(image: Digest, donor?: Donor): Promise<string> {
   fs.mkdirSync(slot)
   await unpackImage(store, image, slot, { signal, donor })
   await seal(slot, signal)
-  expect((await driftOf(store, image, slot, { signal, ignore: [], pace: async () => undefined })).differences).toEqual(
-    [],
-  )
+  expect(
+    (await driftOf(store, image, slot, { signal, ignore: [], throttle: async () => undefined })).differences,
+  ).toEqual([])
   return slot
 }
 

@@ -37,7 +37,7 @@ async function jobsFor(files: number, bytes: number): Promise<Record<string, num
   await unpackImage(store, digest, slot, { signal })
   await seal(slot, signal)
   expect(await isEditedSince(slot, Date.now())).toBe(false)
-  expect((await driftOf(store, digest, slot, { signal, ignore: [], pace: async () => undefined })).total).toBe(0)
+  expect((await driftOf(store, digest, slot, { signal, ignore: [], throttle: async () => undefined })).total).toBe(0)
   await store.close()
   return Object.fromEntries(Object.entries(jobs).map(([name, job]) => [name, job.mock.calls.length]))
 }

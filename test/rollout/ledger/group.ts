@@ -40,8 +40,14 @@ export function group(format: Format = FORMAT) {
     /** Drafts the next plan, which selects every host. Pass `select: undefined` for a fleetd 0.1 plan. */
     draft: (version: string, rest: Partial<Plan> = {}) =>
       plan({
-        ...{ generation: self.value.generation + 1, image: image(version), version, maxUnavailable: 1 },
-        ...{ previous: self.app(rest.layer).target?.image ?? null, roster: NODES.slice(0, 3), select: [], ...rest },
+        generation: self.value.generation + 1,
+        image: image(version),
+        version,
+        maxUnavailable: 1,
+        previous: self.app(rest.layer).target?.image ?? null,
+        roster: NODES.slice(0, 3),
+        select: [],
+        ...rest,
       }),
     start: (version: string, rest: Partial<Plan> = {}) => self.act({ type: 'start', plan: self.draft(version, rest) }),
     step(node: NodeId, outcome: 'ok' | 'rolledback' = 'ok', seat?: NodeId) {

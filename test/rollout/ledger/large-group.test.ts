@@ -18,8 +18,12 @@ test("checking the zone limit reads the plan's host list only once, however many
 test('voter selection scans the candidates in time linear in the group size', () => {
   const candidates = counting(NODES.map(node => ({ node, zone: 'a', group: 'web', here: true, steady: true })))
   const voters = nextVoters({
-    ...{ group: 'web', voters: [NODES[0]!], candidates: candidates.items, replaceAfterMs: 60_000 },
-    ...{ isGone: () => false, absentMs: () => 0 },
+    group: 'web',
+    voters: [NODES[0]!],
+    candidates: candidates.items,
+    replaceAfterMs: 60_000,
+    isGone: () => false,
+    absentMs: () => 0,
   })
   expect(voters).toHaveLength(5)
   expect(candidates.reads()).toBeLessThanOrEqual(20 * SIZE)

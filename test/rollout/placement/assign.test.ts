@@ -4,7 +4,12 @@ import type { NodeId } from '../../../protocol/index.ts'
 import { assignReplicas, type ReplicaHost } from '../../../rollout/index.ts'
 
 const host = (name: string, rest: Partial<ReplicaHost> = {}): ReplicaHost => ({
-  ...{ node: name as NodeId, zone: 'z', matches: true, state: 'up', replica: 'none', load: 0 },
+  node: name as NodeId,
+  zone: 'z',
+  matches: true,
+  state: 'up',
+  replica: 'none',
+  load: 0,
   ...rest,
 })
 const serving = (name: string, rest: Partial<ReplicaHost> = {}) => host(name, { replica: 'serving', ...rest })

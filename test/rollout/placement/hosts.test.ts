@@ -14,7 +14,13 @@ test.each([
   const placement = { replicas: 1, tags: [], hosts: [], failover }
   const ledger = group().roll('v1', { ...placedOn(downgraded), placement })
   const members = [downgraded, other].map(id => ({
-    ...{ id, name: id, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [] },
+    id,
+    name: id,
+    group: 'web',
+    zone: 'z',
+    status: 'alive',
+    drained: null,
+    layers: [],
     features: id === downgraded ? ['releases'] : ['releases', RUNS_RELEASES],
   }))
   const view = { value: ledger.value, members: members as never, labelsOf: () => labels, now: NOW, watchingSince: NOW }

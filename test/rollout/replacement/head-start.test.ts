@@ -15,7 +15,11 @@ const begun = applied(ran, { type: 'start', plan: p, now: NOW })
  */
 function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | undefined {
   const machine = createReplacement({
-    ...{ node: NODES[at]!, layer: 'app', current: image(current), intent: null, random: seededRandom(1) },
+    node: NODES[at]!,
+    layer: 'app',
+    current: image(current),
+    intent: null,
+    random: seededRandom(1),
   })
   let effects = machine.step(NOW, { type: 'ledger', value, plans: knownPlans })
   for (let now = NOW; ; ) {

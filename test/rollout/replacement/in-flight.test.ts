@@ -9,7 +9,10 @@ import { stepper } from './stepper.ts'
 /** Creates the replacement state machine for a host that is in no plan's roster. Each input advances the clock 10 s. */
 function outsider(current: string | null) {
   const machine = createReplacement({
-    ...{ node: NODES[6]!, layer: 'app', intent: null, random: seededRandom(1) },
+    node: NODES[6]!,
+    layer: 'app',
+    intent: null,
+    random: seededRandom(1),
     current: current === null ? null : image(current),
   })
   let now = NOW

@@ -83,7 +83,12 @@ test('a drained host confirms its permit with a new ledger read, ignoring a late
 })
 
 const failed = applied(applied(granted, grant(1)), {
-  ...{ type: 'release', node: NODES[1]!, token: 2, outcome: 'rolledback', reason: 'http 500', now: NOW },
+  type: 'release',
+  node: NODES[1]!,
+  token: 2,
+  outcome: 'rolledback',
+  reason: 'http 500',
+  now: NOW,
 } as LedgerAction)
 test.each<[string, LedgerValue, RegExp]>([
   ['undone', applied(granted, order('undo')), /rolling back/],
@@ -199,7 +204,11 @@ test('once the app is healthy, the status shows when minHealthy ends instead of 
 test('a host that is unhealthy after an undo releases its permit when a new plan starts', () => {
   const image1 = { ...INTENT, kind: 'revert' as const, from: image('v2'), to: image('v1') }
   const machine = createReplacement({
-    ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: image1, random: seededRandom(1) },
+    node: NODES[0]!,
+    layer: 'app',
+    current: image('v1'),
+    intent: image1,
+    random: seededRandom(1),
   })
   const ill: ReplacementInput = { type: 'health', health: 'failing', reason: 'its data is newer' }
   const undone = applied(granted, order('undo'))
@@ -253,7 +262,11 @@ test('a forward clock jump does not shorten the health deadline', () => {
 
 test('ignores a delayed duplicate grant after the permit has been released', () => {
   const machine = createReplacement({
-    ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
+    node: NODES[0]!,
+    layer: 'app',
+    current: image('v1'),
+    intent: null,
+    random: seededRandom(1),
   })
   const started = applied(ran, { type: 'start', plan: p, now: NOW })
   const [permit] = granted.permits as [Permit]
@@ -284,7 +297,11 @@ test('ignores a delayed duplicate grant after the permit has been released', () 
 test('checks plan expiry against the wall clock, not the timer clock', () => {
   const flipsAt = (now: Millis, date: Millis): boolean => {
     const machine = createReplacement({
-      ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: INTENT, random: seededRandom(1) },
+      node: NODES[0]!,
+      layer: 'app',
+      current: image('v1'),
+      intent: INTENT,
+      random: seededRandom(1),
       dateOf: () => date,
     })
     const read: ReplacementInput = { type: 'reread', asked: now, value: granted }

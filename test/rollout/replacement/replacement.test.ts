@@ -66,7 +66,9 @@ test('a daemon that is killed during an update resumes under the same permit', (
 
 test('a rollout stalled by a failing drain hook stays paused until an operator resumes it', () => {
   const world = createWorld(3, 6, {
-    ...{ healthy: () => true, faults: QUIET, initial: v1 },
+    healthy: () => true,
+    faults: QUIET,
+    initial: v1,
     drains: host => (host === 1 ? 'failed' : 'ok'),
   })
   world.submit(planFor(world, { image: v2, maxUnavailable: 1, deadline: 60_000, progressDeadline: 60_000 }))
@@ -80,7 +82,9 @@ test('a rollout stalled by a failing drain hook stays paused until an operator r
 test('a host that fails to drain backs off while others update, and retries as soon as the rollout is resumed', () => {
   let hook: 'ok' | 'failed' = 'failed'
   const world = createWorld(3, 6, {
-    ...{ healthy: () => true, faults: QUIET, initial: v1 },
+    healthy: () => true,
+    faults: QUIET,
+    initial: v1,
     drains: host => (host === 1 ? hook : 'ok'),
   })
   const [, stubborn] = world.hosts as [Host, Host, Host]

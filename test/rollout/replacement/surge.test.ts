@@ -12,7 +12,12 @@ const HOSTS = 4
 
 const planned = (cloud: Cloud, to: typeof v1, K: number, more: Partial<Plan> = {}) =>
   planFor({ ...cloud, hosts: cloud.instances.filter(({ exists }) => exists) } as never, {
-    ...{ image: to, layer: 'host', strategy: 'surge', maxUnavailable: K, maxFailed: 1, ...more },
+    image: to,
+    layer: 'host',
+    strategy: 'surge',
+    maxUnavailable: K,
+    maxFailed: 1,
+    ...more,
     previous: cloud.rollout.targets.host ?? null,
   })
 const images = (cloud: Cloud): string[] => cloud.instances.filter(({ exists }) => exists).map(one => one.image)

@@ -28,8 +28,12 @@ const EXEC: SystemInit = { isRestorable: true, hasTrial: false, isOnTrial: false
 
 function hostWith(current: string | null, system: Partial<SystemInit> = {}, intent: Intent | null = null) {
   const machine = createReplacement({
-    ...{ node, layer: 'app', intent, random: seededRandom(1) },
-    ...{ current: current === null ? null : image(current), strategy: systemStrategy({ ...EXEC, ...system }) },
+    node,
+    layer: 'app',
+    intent,
+    random: seededRandom(1),
+    current: current === null ? null : image(current),
+    strategy: systemStrategy({ ...EXEC, ...system }),
   })
   let ms = 0
   const step = (...inputs: (ReplacementInput | number)[]) =>
@@ -42,8 +46,16 @@ function hostWith(current: string | null, system: Partial<SystemInit> = {}, inte
 }
 
 const intentOf = (rest: object = {}): Intent => ({
-  ...{ act: 'replace', plan: image('plan'), token: 7, kind: 'replace', from: image('v1'), to: image('v2') },
-  ...{ minHealthy: 1_000, deadline: DEADLINE_MS, failure: null, ...rest },
+  act: 'replace',
+  plan: image('plan'),
+  token: 7,
+  kind: 'replace',
+  from: image('v1'),
+  to: image('v2'),
+  minHealthy: 1_000,
+  deadline: DEADLINE_MS,
+  failure: null,
+  ...rest,
 })
 const NO_QUORUM = { type: 'reread', asked: NOW, value: null } as const
 const releaseIn = effects => effects.find(({ type }) => type === 'release')

@@ -15,16 +15,18 @@ const RACK_B = { select: [['rack', 'b']] as [string, string][] }
 function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
   const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
   return nextMove({
-    ...{
-      now: NOW,
-      node,
-      rosterId: node,
-      host: labels,
-      removable: false,
-      current: version === null ? null : image(version),
-    },
-    ...{ app: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans), plans: knownPlans },
-    ...{ reinstall: null, consent: null, failing: false, ...rest },
+    now: NOW,
+    node,
+    rosterId: node,
+    host: labels,
+    removable: false,
+    current: version === null ? null : image(version),
+    app: appState(decodeValue(encodeValue(ledger.value)), 'app', knownPlans),
+    plans: knownPlans,
+    reinstall: null,
+    consent: null,
+    failing: false,
+    ...rest,
   })
 }
 const goesTo = (version: string, rest = {}) => ({

@@ -245,7 +245,12 @@ export function createWorld(
           if (!reachable()) return { type: 'not-granted', refusal: 'no-quorum', reason: 'no quorum' }
           const renew = effect.converges ? { converge: 'app' } : {}
           const result = world.act({
-            ...{ type: 'grant', node: host.node, zone: 'z', unavailable: [], ...renew, now: world.now },
+            type: 'grant',
+            node: host.node,
+            zone: 'z',
+            unavailable: [],
+            ...renew,
+            now: world.now,
           })
           const permit = world.value.permits.find(held => held.node === host.node)
           if (permit === undefined)

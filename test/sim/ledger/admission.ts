@@ -30,7 +30,7 @@ export function whyForbidden(world: World, from: Host, voter: Host, action: Ledg
     // or if the policy sets `signedOrders`.
     mayOmitSignature: false,
     openOrder: openOnce,
-    isAbsent: node => broken === 'seats-unchecked' || !isListedAlive(world, voter, node),
+    isAbsent: node => broken === 'roster-ids-unchecked' || !isListedAlive(world, voter, node),
     vacatedBy: () => undefined,
   })
 }

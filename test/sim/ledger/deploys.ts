@@ -45,16 +45,16 @@ export function startPlan(world: World): void {
   const previous = app.target?.image ?? null
   const onlyScales = change !== undefined && previous !== null && random.int(2) === 0
   const plan = planOf({
-    ...{
-      hosts: 0,
-      roster,
-      layer,
-      k: budgetFor(world, spec),
-      maxFailed: schedule.maxFailed,
-      generation: value.generation + 1,
-    },
+    hosts: 0,
+    roster,
+    layer,
+    k: budgetFor(world, spec),
+    maxFailed: schedule.maxFailed,
+    generation: value.generation + 1,
     ...stagesFor(schedule, roster.length, roster.length > 1 ? schedule.canary : 0),
-    ...{ image: onlyScales ? previous : random.pick(imagesOf(layer))!, previous, force: random.int(4) === 0 },
+    image: onlyScales ? previous : random.pick(imagesOf(layer))!,
+    previous,
+    force: random.int(4) === 0,
     ...(!isRelease && random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
     ...(schedule.jobs && !onlyScales && random.int(4) > 0 ? { preDeploy: true } : {}),
     ...(allowDataLoss && { allowDataLoss }),

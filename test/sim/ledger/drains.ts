@@ -74,7 +74,12 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
         })
       const { node } = host
       const action: LedgerAction = {
-        ...{ type: 'release', node, token: effect.token, outcome: 'ok', reason: '', now: host.clock() },
+        type: 'release',
+        node,
+        token: effect.token,
+        outcome: 'ok',
+        reason: '',
+        now: host.clock(),
       }
       return propose(world, host, action, answer => {
         const gone = answer.type !== 'no-quorum' && !answer.value.permits.some(({ token }) => token === effect.token)

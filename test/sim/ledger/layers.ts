@@ -332,7 +332,7 @@ function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number
 function report(world: World, host: Host, layer: Layer, effect: Report): void {
   if (layer.reporting && world.schedule.churn !== undefined) return
   layer.reporting = true
-  if (effect.type === 'unwell') layer.wasUnwellIn = effect.generation
+  if (effect.type === 'unwell') layer.wasUnhealthyIn = effect.generation
   if (layer.position.seat !== undefined) world.checks.targets.reportsFor(layer.position.seat, effect.generation)
   propose(world, host, { ...effect, node: host.node, ...layer.position, now: host.clock() }, () => {
     layer.reporting = false

@@ -143,12 +143,12 @@ export function tendToEnd(world: World): void {
     if (!isOver(app.phase) && app.layer !== world.neglected) tendRollout(world, app)
 }
 
-function tendRollout(world: World, value: AppState): void {
-  const plan = world.plan(value.plan)!.body
-  const order = (type: 'resume' | 'undo' | 'abort'): void => say(world, type, value.layer)
-  const dead = hasFailed(value, plan) || world.now > plan.notAfter
-  if (dead && value.phase !== 'reversing' && value.resumeTo !== 'reversing')
+function tendRollout(world: World, app: AppState): void {
+  const plan = world.plan(app.plan)!.body
+  const order = (type: 'resume' | 'undo' | 'abort'): void => say(world, type, app.layer)
+  const dead = hasFailed(app, plan) || world.now > plan.notAfter
+  if (dead && app.phase !== 'reversing' && app.resumeTo !== 'reversing')
     order(plan.previous === null ? 'abort' : 'undo')
-  else if (value.phase === 'paused') order('resume')
-  else if (world.checks.leaves.hasNobodyToTry(value, plan)) order('abort')
+  else if (app.phase === 'paused') order('resume')
+  else if (world.checks.leaves.hasNobodyToTry(app, plan)) order('abort')
 }

@@ -13,7 +13,7 @@ const group = 'web'
 
 export function attack(world: World): void {
   const { random } = world
-  random.pick([prepare, accept, change, change, install, notice, proposal, proposal, proposal, proposal])!(world)
+  random.pick([prepare, accept, change, change, install, announcement, proposal, proposal, proposal, proposal])!(world)
   world.agenda.add(world.now + random.int(2 * MEAN_PAUSE_MS), () => attack(world))
 }
 
@@ -80,8 +80,8 @@ function proposal(world: World): void {
   world.deliver(world.rogue!, voter, () => proposeFor(world, world.rogue!, voter, action, () => undefined))
 }
 
-function notice(world: World): void {
-  world.tally['false-notice'] += 1
+function announcement(world: World): void {
+  world.tally['false-announcement'] += 1
   const { node } = world.rogue!
   const value = forge(world)
   const isOldRelease = (other: string): boolean => other === node && world.schedule.rogue!.posesAsOld
@@ -89,6 +89,6 @@ function notice(world: World): void {
     world.deliver(world.rogue!, host, () => {
       const { voters, epoch } = believedBy(host)
       const isTrusted = isTrustedValue({ from: node, value }, { voters, epoch, cached: host.heard, isOldRelease })
-      if (isTrusted || world.broken === 'notices-trusted') hear(world, host, value)
+      if (isTrusted || world.broken === 'announcements-trusted') hear(world, host, value)
     })
 }

@@ -206,7 +206,9 @@ export function stagesFor({ stages }: Schedule, hosts: number, canary: number): 
 /** Makes the apps releases that write data, under a ledger with the per-app format. */
 export const withData = (schedule: Schedule): Schedule => ({
   ...schedule,
-  ...{ data: true, upgradedAt: EPOCH_START, limitsMemory: false },
+  data: true,
+  upgradedAt: EPOCH_START,
+  limitsMemory: false,
   apps: schedule.apps.slice(0, RELEASES.length).map(({ k }, at) => ({ name: RELEASES[at]!, k, isRelease: true })),
   churn: { ...schedule.churn!, neglected: undefined },
 })

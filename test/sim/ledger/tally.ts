@@ -142,7 +142,7 @@ export const EVENTS = {
   'order-unsigned': 'the rogue gave an order that no operator had signed',
   'order-altered': 'the rogue changed what a signed order was for',
   'order-replayed': 'the rogue sent a signed order as it was',
-  'false-notice': 'the rogue sent a notice of a value that it made up',
+  'false-announcement': 'the rogue announced a value that it made up',
   'false-claim': 'the rogue gave a false answer to a host that asked who the voters are',
   'accept-proxied': 'a voter proposed the action of an accept, because its sender posed as fleetd 0.1',
   'rogue-forbidden': 'a voter refused to propose for the rogue',

@@ -52,7 +52,7 @@ export interface Layer {
   intent: Intent | null
   attempts?: Attempts | undefined
   /** The last generation in which the layer reported becoming unhealthy. */
-  wasUnwellIn?: number
+  wasUnhealthyIn?: number
   /** A permit request is in flight. */
   asking: boolean
   reporting: boolean

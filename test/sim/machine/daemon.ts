@@ -50,7 +50,11 @@ class Daemon {
     const state = this.state()
     this.isOnline = behaviourOf(host.image()) !== 'no-network'
     this.machine = createReplacement({
-      ...{ node, layer: LAYER, random: world.random, intent: disk.intent, current: state.slots[state.booted]!.image },
+      node,
+      layer: LAYER,
+      random: world.random,
+      intent: disk.intent,
+      current: state.slots[state.booted]!.image,
       strategy: systemStrategy({
         isRestorable: true,
         hasTrial: true,

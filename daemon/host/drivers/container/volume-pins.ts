@@ -51,8 +51,14 @@ const RELEASE = `
 
 /** Runs a command in a transient unit, because fleetd's own sandbox may forbid mounts or hide them from the engine. */
 const THROUGH_SYSTEMD = [
-  ...['systemd-run', '--quiet', '--collect', '--service-type=oneshot', '--property=DefaultDependencies=no'],
-  ...['--property=SyslogIdentifier=fleetd-volumes', '--description=fleetd volume mounts', '--'],
+  'systemd-run',
+  '--quiet',
+  '--collect',
+  '--service-type=oneshot',
+  '--property=DefaultDependencies=no',
+  '--property=SyslogIdentifier=fleetd-volumes',
+  '--description=fleetd volume mounts',
+  '--',
 ]
 
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')

@@ -54,7 +54,7 @@ export interface LogSegment extends Header, SegmentFiles {
   readonly isSaved: boolean
 }
 
-export const indexOf = (path: string): string => `${path}.index`
+export const indexPathOf = (path: string): string => `${path}.index`
 const hashOf = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest().subarray(0, 16)
 
 async function readAt(file: FileHandle, offset: number, length: number): Promise<Buffer> {
@@ -161,7 +161,7 @@ export async function saveIndex(segment: LogSegment): Promise<number> {
   if (segment.isSaved) return stampCount
   const entry = Buffer.alloc(end > stampedEnd ? ENTRY_BYTES : 0)
   const flags = constants.O_WRONLY | constants.O_CREAT | (stampCount === 0 ? constants.O_TRUNC : 0)
-  const index = await open(indexOf(path), flags, 0o600).catch(() => undefined)
+  const index = await open(indexPathOf(path), flags, 0o600).catch(() => undefined)
   try {
     await index?.write(encodeHeader(segment), 0, HEADER_BYTES, 0)
     if (entry.length === 0) return stampCount
@@ -178,7 +178,7 @@ export async function saveIndex(segment: LogSegment): Promise<number> {
 
 /** Moves the index of log file `from` to log file `to`. If the move fails, deletes the stale index of `to`. */
 export const moveIndex = (from: string, to: string): Promise<void> =>
-  rename(indexOf(from), indexOf(to)).catch(() => rm(indexOf(to), { force: true }))
+  rename(indexPathOf(from), indexPathOf(to)).catch(() => rm(indexPathOf(to), { force: true }))
 
 /**
  * Loads a segment's index, and returns a function that finds the first entry that passes `test`. The search is binary,

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { createSerialQueue, type SerialQueue } from '../../../base/serial-queue.ts'
 import { type Losses, readLosses } from './log-losses.ts'
 import {
-  indexOf,
+  indexPathOf,
   type LogSegment,
   loadStamps,
   NEWLINE,
@@ -137,7 +137,7 @@ async function withView<T>(path: string, use: (view: LogView | undefined) => Pro
   for (let attempt = 1; ; attempt++) {
     const opened: (FileHandle | undefined)[] = []
     const openFiles = async (path: string): Promise<SegmentFiles | undefined> => {
-      for (const each of [path, indexOf(path)]) opened.push(await openIfThere(each))
+      for (const each of [path, indexPathOf(path)]) opened.push(await openIfThere(each))
       const [file, index] = opened.slice(-2)
       return file !== undefined && (await file.stat()).isFile() ? { path, file, index } : undefined
     }

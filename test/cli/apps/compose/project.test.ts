@@ -118,8 +118,12 @@ test.each([
   ['with CRLF and a byte order mark', `\ufeff${ENV_FILE.replaceAll('\n', '\r\n')}`],
 ])('reads an env file %s', async (_, vars) => {
   expect((await runOf(web('env_file: vars'), { files: { vars } })).env).toEqual({
-    ...{ A: 'one', B: 'two one\n"q" $A', C: "$A \\n it's" },
-    ...{ D: 'a#b', E: 'spaced  value', F: 'multi\nline' },
+    A: 'one',
+    B: 'two one\n"q" $A',
+    C: "$A \\n it's",
+    D: 'a#b',
+    E: 'spaced  value',
+    F: 'multi\nline',
   })
 })
 

@@ -58,8 +58,14 @@ test.each([
 
 test('does not turn settings such as TOKEN_TTL or PUBLIC_KEY into secrets', async () => {
   const env = {
-    ...{ TOKEN_TTL: '60', ALLOW_EMPTY_PASSWORD: 'yes', SSL_KEY: '/etc/a.key', PUBLIC_KEY: 'abc', SMTP_PASSWORD: '' },
-    ...{ AUTH_METHOD: 'trust', KEYCLOAK_REALM: 'shop', URL: 'https://example.com:8443/@me' },
+    TOKEN_TTL: '60',
+    ALLOW_EMPTY_PASSWORD: 'yes',
+    SSL_KEY: '/etc/a.key',
+    PUBLIC_KEY: 'abc',
+    SMTP_PASSWORD: '',
+    AUTH_METHOD: 'trust',
+    KEYCLOAK_REALM: 'shop',
+    URL: 'https://example.com:8443/@me',
   }
   expect((await convert(web(`environment: ${JSON.stringify(env)}`))).apps.web!.run).toEqual({ env })
 })

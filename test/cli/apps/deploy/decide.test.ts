@@ -37,11 +37,11 @@ interface Case extends Partial<Record<keyof Facts, unknown>> {
   readonly hosts?: readonly object[]
   readonly healthcheck?: string
   readonly bundle?: string
-  readonly pace?: DeployOptions['rollout']
+  readonly rolloutOptions?: DeployOptions['rollout']
 }
 
 /** Decides to deploy v2 over v1. Like the real gathering, it asks the hosts only if the decision needs them. */
-function decided({ hosts = SERVERS, healthcheck = 'present', bundle, pace = {}, ...changes }: Case) {
+function decided({ hosts = SERVERS, healthcheck = 'present', bundle, rolloutOptions = {}, ...changes }: Case) {
   const facts = {
     file: { path: 'deploy.yaml' },
     group: 'web',
@@ -58,7 +58,7 @@ function decided({ hosts = SERVERS, healthcheck = 'present', bundle, pace = {}, 
     hasWaited: false,
     ...changes,
   } as Facts
-  const options = { bundle, rollout: pace }
+  const options = { bundle, rollout: rolloutOptions }
   const readiness = needsReadiness(facts, options) ? { hosts, healthcheck, uploadBytes: 1024 } : undefined
   return { ...decide({ ...facts, readiness } as Facts, options), asksHosts: readiness !== undefined }
 }
@@ -77,7 +77,7 @@ const EXPORTS = { bundle: 'nav.bundle', hosts: [DEVICE, OFFLINE] }
 const MIGRATES = {
   ...EXPORTS,
   release: releaseWith({ preDeploy: './migrate' }),
-  pace: { coordination: 'group' },
+  rolloutOptions: { coordination: 'group' },
 } as const
 const TAKEN = { namesakes: [{ digest: digestOf(V1), manifest: V1, hasOtherFiles: true, isOwn: true }] }
 
@@ -89,7 +89,7 @@ test.each<[string, Case, string[]]>([
   ['only the placement changes', { ...DEPLOYED, placement: PLACEMENT }, ROLLS_OUT],
   ['the release runs under a version that is taken', { ...DEPLOYED, ...TAKEN }, ['report']],
   ['the release is being rolled out', rollingOut(V2), ['report', 'follow']],
-  ['it is being rolled out, with --detach', { ...rollingOut(V2), pace: { detach: true } }, ['report']],
+  ['it is being rolled out, with --detach', { ...rollingOut(V2), rolloutOptions: { detach: true } }, ['report']],
   ['its rollout is paused', rollingOut(V2, { phase: 'paused' }), ROLLS_OUT],
   ['its local plan has expired', rollingOut(V2, { expires: NOW - 1 }), ROLLS_OUT],
   ['the awaited rollout placed the app as wanted', { ...DEPLOYED, hasWaited: true }, []],
@@ -124,12 +124,12 @@ test.each<[string, Case, string, string]>([
   ['it is exported for servers', { ...EXPORTS, hosts: SERVERS }, 'refused', 'has no such hosts'],
   [
     'an export cannot wait for a shared budget',
-    { ...EXPORTS, pace: { canary: 1, detach: true } },
+    { ...EXPORTS, rolloutOptions: { canary: 1, detach: true } },
     'bad-input',
     '--detach',
   ],
   ['no device is online to run preDeploy', { ...MIGRATES, hosts: [OFFLINE, SILENT] }, 'refused', 'preDeploy'],
-  ['a local plan would skip preDeploy', { ...MIGRATES, hosts: [DEVICE], pace: {} }, 'refused', 'preDeploy'],
+  ['a local plan would skip preDeploy', { ...MIGRATES, hosts: [DEVICE], rolloutOptions: {} }, 'refused', 'preDeploy'],
 ])('refuses a release if %s', (_, given, code, message) => {
   expect(decided(given)).toMatchObject({ type: 'refusal', error: { code, message: expect.stringContaining(message) } })
 })
@@ -148,7 +148,7 @@ test.each<[string, Case, string | undefined]>([
   ['offline devices that are exported to', EXPORTS, undefined],
   [
     'a placement that --detach does not change',
-    { ...rollingOut(V2), placement: PLACEMENT, pace: { detach: true } },
+    { ...rollingOut(V2), placement: PLACEMENT, rolloutOptions: { detach: true } },
     'keeps the placement',
   ],
 ])('chooses the warnings for %s', (_, given, text) => {
@@ -169,7 +169,7 @@ test.each<[string, Case, boolean]>([
   ['is local, and is being undone', { ...WAITING, ...rollingOut(V0, { local: true, phase: 'reversing' }) }, true],
   ['has all its devices online', { ...WAITING, hosts: [DEVICE] }, false],
   ['includes a server', { ...WAITING, hosts: [...SERVERS, OFFLINE] }, false],
-  ['waits, but the plan is only saved', { ...WAITING, pace: { sign: 'plan' } }, false],
+  ['waits, but the plan is only saved', { ...WAITING, rolloutOptions: { sign: 'plan' } }, false],
   ['waits, but the plan needs more signatures', { ...WAITING, rights: { signsAlone: false } }, false],
 ])('decides whether to supersede a rollout that %s', (_, given, supersedes) => {
   expect(rolloutFor(given).superseded).toEqual(supersedes ? { generation: 7, version: 'nav:v0' } : undefined)
@@ -185,7 +185,7 @@ const FIRST = { app: undefined, hosts: [host('n0')] }
 test.each<[string, Case, object, string[] | undefined]>([
   ['a first deploy to one host', FIRST, { copy: false }, undefined],
   ['a first deploy through its only host', { ...FIRST, daemon: 'n0' }, {}, undefined],
-  ['a first deploy with --detach', { ...FIRST, pace: { detach: true } }, { detach: true }, undefined],
+  ['a first deploy with --detach', { ...FIRST, rolloutOptions: { detach: true } }, { detach: true }, undefined],
   ['a device that does not answer', { hosts: [DEVICE, SILENT] }, {}, ['d0']],
   [
     'an export to such a device',

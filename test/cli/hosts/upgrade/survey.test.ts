@@ -11,8 +11,14 @@ import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
 
 const target: Target = { digest: image('new'), version: '0.3.0', architecture: 'x64' }
 const host = (change: Partial<Host>): Host => ({
-  ...{ id: NODES[0]!, name: 'a', group: 'web', status: 'alive', version: '0.2.0' },
-  ...{ features: ['releases', 'agent:x64'], layers: [], ...change },
+  id: NODES[0]!,
+  name: 'a',
+  group: 'web',
+  status: 'alive',
+  version: '0.2.0',
+  features: ['releases', 'agent:x64'],
+  layers: [],
+  ...change,
 })
 const running = (name: string, version = 'fleetd:x'): Host['layers'] => [
   { layer: 'agent', digest: image(name), version, state: 'running', progress: 1 },

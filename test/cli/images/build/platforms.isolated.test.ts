@@ -182,7 +182,9 @@ describe('container archives', () => {
     const names = ['example.org/team/shop:1', 'shop:1', 'localhost/own:latest']
     const files = layout.files(...images.map((image, at) => withName(image, names[at]!)))
     const saved = images.map(manifestOf).map(({ config, layers }, at) => ({
-      ...{ Config: pathOf(config), RepoTags: [names[at]], Layers: layers.map(pathOf) },
+      Config: pathOf(config),
+      RepoTags: [names[at]],
+      Layers: layers.map(pathOf),
     }))
     const { 'index.json': _, ...old } = files
     for (const each of [files, { ...old, 'manifest.json': JSON.stringify(saved) }])

@@ -68,7 +68,11 @@ async function registryWith({ onTestFinished }: TestContext, faults: Record<stri
   }
   const host = await serve(handler, onTestFinished)
   return {
-    ...{ dir, host, handler, requests, cache: join(dir, '.cache/fleetctl/blobs') },
+    dir,
+    host,
+    handler,
+    requests,
+    cache: join(dir, '.cache/fleetctl/blobs'),
     pull: (options?: OpenOptions) => openImage(dir, `docker://${host}/shop:1`, options),
     layerRequests: () => requests.filter(({ path }) => path === LAYER),
   }

@@ -9,8 +9,12 @@ import { queryFor, read, webHosts } from './support.ts'
 test('answers pipelined TCP queries in order, even if the first one matches 4,096 members', async () => {
   const fleet = webHosts(4_096)
   const dns = await createDns({
-    ...{ address: '127.0.0.1:0', self: 'self', members: () => fleet },
-    ...{ now: () => millis(0), random: seededRandom(1), log: pino({ level: 'silent' }) },
+    address: '127.0.0.1:0',
+    self: 'self',
+    members: () => fleet,
+    now: () => millis(0),
+    random: seededRandom(1),
+    log: pino({ level: 'silent' }),
   })
   onTestFinished(dns.close)
   const queries = [queryFor('web.service.fleet'), queryFor('n7.node.fleet')]

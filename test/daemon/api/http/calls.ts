@@ -55,7 +55,9 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
       .flatMap(([key, given]) => [given].flat().map(each => `${encode(key)}=${encode(each)}`))
       .join('&')
     return {
-      ...{ name, method, path: search === '' ? filled : `${filled}?${search}` },
+      name,
+      method,
+      path: search === '' ? filled : `${filled}?${search}`,
       body: requestBody === undefined ? undefined : JSON.stringify(tame(name, value)),
     }
   })

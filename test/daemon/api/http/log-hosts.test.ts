@@ -11,7 +11,10 @@ function hostsFor(query: object) {
   const started = applied(ledgerWith({}, 'per-app'), { type: 'start', plan: plan({ maxUnavailable: 3 }), now: NOW })
   const value = applied(started, { type: 'grant', node: NODES[1]!, zone: 'z', app: 'app', unavailable: [], now: NOW })
   const members = NODES.slice(0, 3).map((id, at) => ({
-    ...{ id, name: `n${at}`, group: 'web', status: 'alive' },
+    id,
+    name: `n${at}`,
+    group: 'web',
+    status: 'alive',
     layers: at === 0 ? [{ layer: 'app' }] : [],
   }))
   const handlers = logHandlers({

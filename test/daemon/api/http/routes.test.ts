@@ -70,7 +70,10 @@ const mark = (by: KeyPair) => {
 }
 const order = { group: 'web', generation: 1, verb: 'pause', reason: 'lunch' } as const
 const token = formatToken({
-  ...{ chain: AUTHORITY.chain.map(({ bytes }) => bytes), invite: INVITE_OF_NODE, key: INVITED, bootstrap: [] },
+  chain: AUTHORITY.chain.map(({ bytes }) => bytes),
+  invite: INVITE_OF_NODE,
+  key: INVITED,
+  bootstrap: [],
 })
 const chain = AUTHORITY.chain.map(({ bytes }) => toDocument(bytes))
 

@@ -230,15 +230,13 @@ describe('streams', () => {
     fake.eventBus.publish({
       type: 'event',
       event: {
-        ...{
-          cursor: 1,
-          author: fake.members[0]!.id,
-          seq: 1,
-          ltime: 5,
-          name,
-          payload: Buffer.from('p'),
-          coalesce: true,
-        },
+        cursor: 1,
+        author: fake.members[0]!.id,
+        seq: 1,
+        ltime: 5,
+        name,
+        payload: Buffer.from('p'),
+        coalesce: true,
         at: fake.backend.now(),
       },
     })
@@ -331,7 +329,13 @@ describe('streams', () => {
         fake.eventBus.publish({
           type: 'event',
           event: {
-            ...{ cursor: 1, author: fake.members[0]!.id, seq: 1, ltime: 5, name: 'x', payload, coalesce: true },
+            cursor: 1,
+            author: fake.members[0]!.id,
+            seq: 1,
+            ltime: 5,
+            name: 'x',
+            payload,
+            coalesce: true,
             at: fake.backend.now(),
           },
         })

@@ -9,7 +9,13 @@ const joined: BusEvent = { type: 'members', event: 'join', members: [memberView(
 const event = (name: string): BusEvent => ({
   type: 'event',
   event: {
-    ...{ cursor: 1, author: '12D3Koo' as NodeId, seq: 1, ltime: 2, name, payload: new Uint8Array(), coalesce: false },
+    cursor: 1,
+    author: '12D3Koo' as NodeId,
+    seq: 1,
+    ltime: 2,
+    name,
+    payload: new Uint8Array(),
+    coalesce: false,
     at: millis(0) as Millis,
   },
 })

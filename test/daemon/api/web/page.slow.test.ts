@@ -204,7 +204,7 @@ describeInBrowser('web UI in a browser', () => {
       await row.waitFor({ state: 'detached' })
     }))
 
-  test('the member view shows failing host checks, drift, reinstall marks and diagnostic evidence', async () => {
+  test('the member view shows failing host checks, drift, taints and diagnostic evidence', async () => {
     const [, , other] = served.fake.members
     await visit(`#/members/${other!.id}`, async page => {
       await page.getByRole('row', { name: /^orders \S+ broken 71 % check http: .orders answered 503/ }).waitFor()

@@ -15,7 +15,11 @@ function appOf(group: string, members: readonly MemberView[]): AppView {
   const { digest, version } = running.flatMap(({ layers }) => layers).at(-1)!
   const hosts = running.flatMap((member): AppHost[] =>
     member.layers.map(layer => ({
-      ...{ node: member.id, name: member.name, digest: layer.digest, version: layer.version, health: member.health },
+      node: member.id,
+      name: member.name,
+      digest: layer.digest,
+      version: layer.version,
+      health: member.health,
       reachable: member.status === 'alive',
       problem: problemOf(member) ?? (layer.digest === digest ? null : `it runs ${layer.version}: ${layer.state}`),
     })),

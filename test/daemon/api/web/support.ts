@@ -93,7 +93,12 @@ export function showFleet({ fake }: Served, count: number): void {
   fake.divergence = simulatedDivergence(fake.members)
   fake.log = simulatedLog(fake.id)
   fake.promises = fake.members.slice(2, 4).map(({ id, name, status }, at) => ({
-    ...{ promise: 'orders', node: id, nodeName: name, status, brokenAt: null, repairedAt: null },
+    promise: 'orders',
+    node: id,
+    nodeName: name,
+    status,
+    brokenAt: null,
+    repairedAt: null,
     ...(at === 0
       ? { state: 'broken', reason: 'check http: /orders answered 503', kept: 0.712 }
       : { state: 'kept', reason: '', kept: 1 }),
@@ -112,7 +117,9 @@ function simulatedDivergence(members: readonly MemberView[]): Divergence {
   return {
     layers: [
       {
-        ...{ group: 'web', layer: 'app', wanted: { digest: OLD, version: 'shop:v1' } },
+        group: 'web',
+        layer: 'app',
+        wanted: { digest: OLD, version: 'shop:v1' },
         running: [
           { digest: OLD, version: 'shop:v1', nodes: runs(OLD), since },
           { digest: NEW, version: 'shop:v2', nodes: runs(NEW), since: (Date.now() - 60_000) as Millis },
@@ -122,7 +129,11 @@ function simulatedDivergence(members: readonly MemberView[]): Divergence {
             ? []
             : [
                 {
-                  ...{ node: straggler.id, name: straggler.name, digest: null, version: 'shop:v0', since },
+                  node: straggler.id,
+                  name: straggler.name,
+                  digest: null,
+                  version: 'shop:v0',
+                  since,
                   reason: 'it is failed',
                 },
               ],
@@ -147,7 +158,14 @@ function simulatedLog(node: NodeId): string[] {
   return told.map(([kind, subject, by, text], at) => {
     const from = Date.now() - (told.length - at) * 9_000
     const { line, hash } = sealEntry({
-      ...{ seq: at + 1, at: from as Millis, kind, subject, by, text, detail: {}, previous },
+      seq: at + 1,
+      at: from as Millis,
+      kind,
+      subject,
+      by,
+      text,
+      detail: {},
+      previous,
     })
     previous = hash
     return line

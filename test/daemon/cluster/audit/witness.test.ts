@@ -23,8 +23,13 @@ async function start(stored: [string, Uint8Array][] = [], takesDeltas = true) {
     },
     db: { list: async () => stored, putAll: async (entries: unknown[]) => seen.writes.push(entries.length) },
     audit: { note: () => seen.conflicts++, tail: () => ({ seq: seen.seq, hash: sha256(Uint8Array.of(seen.seq)) }) },
-    ...{ epoch: 1, knows: () => true, isListed: () => true, takesDeltas: () => takesDeltas },
-    ...{ now: () => millis(Date.now()), random: seededRandom(1), log: quiet },
+    epoch: 1,
+    knows: () => true,
+    isListed: () => true,
+    takesDeltas: () => takesDeltas,
+    now: () => millis(Date.now()),
+    random: seededRandom(1),
+    log: quiet,
   } as never)
   witness.grown(['started'])
   await vi.advanceTimersByTimeAsync(60_000)

@@ -72,7 +72,9 @@ test("rate-limits each peer's checkup requests, and probes the peer only at its 
 
 test('a checkup of a large fleet queries a sample of live and failed members, tolerating malformed replies', async () => {
   const others = Array.from({ length: 200 }, (_, index) => ({
-    ...{ id: nodeId(), name: `m${index}`, addresses: at('192.0.2.9') },
+    id: nodeId(),
+    name: `m${index}`,
+    addresses: at('192.0.2.9'),
     status: index < 20 ? ('failed' as const) : index < 25 ? ('left' as const) : ('alive' as const),
   }))
   const served = new Map<string, RequestHandler>()
@@ -128,7 +130,10 @@ test("consecutive checkups stay under a peer's rate limit, even if the first req
   const latencies = [900, 0]
   const checkup = createCheckup({
     network: {
-      ...{ self: SELF, links: () => [], tcpProbe, serve: () => undefined },
+      self: SELF,
+      links: () => [],
+      tcpProbe,
+      serve: () => undefined,
       async request(_node, _service, bytes) {
         await new Promise(resolve => setTimeout(resolve, latencies.shift()))
         return peer(SELF, bytes, new AbortController().signal)
@@ -136,7 +141,12 @@ test("consecutive checkups stay under a peer's rate limit, even if the first req
     },
     members: () => [{ id: BETA, name: 'beta', status: 'alive', addresses: at('192.0.2.2') }],
     disk: async () => ({ path: '/', used: 1, quota: 2, free: 3, minFree: 4 }),
-    ...{ healthScore: () => 0, damagedChunks: () => 0, twin: () => null, now, wall: now, random: seededRandom(1) },
+    healthScore: () => 0,
+    damagedChunks: () => 0,
+    twin: () => null,
+    now,
+    wall: now,
+    random: seededRandom(1),
   })
   for (const run of ['first', 'second']) {
     const report = checkup.run(new AbortController().signal)

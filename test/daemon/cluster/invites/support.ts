@@ -43,16 +43,28 @@ const running = new Map<NodeId, Map<string, RequestHandler>>()
 /** Creates a daemon's trust and invite services, backed by an in-memory disk and network. */
 export async function host(joinedWith = token(), disk = new Map<string, Uint8Array>()) {
   const state = {
-    ...{ now: NOW, isAlone: false, isNewcomer: false, isDiskFull: false, failingRequests: 0 },
-    ...{ known: new Set<NodeId>(), links: [] as NodeId[], rejections: [] as Rejection[], log: [] as string[] },
+    now: NOW,
+    isAlone: false,
+    isNewcomer: false,
+    isDiskFull: false,
+    failingRequests: 0,
+    known: new Set<NodeId>(),
+    links: [] as NodeId[],
+    rejections: [] as Rejection[],
+    log: [] as string[],
     members: new Map<NodeId, Uint8Array>(),
   }
   const registry = createInviteRegistry()
   const trust = createTrust({
     key: generateKeyPair(),
     store: { saveMembership: async () => undefined, saveRevocations: async () => undefined },
-    ...{ membership: undefined, revocations: [], now: () => state.now, onChange: () => undefined },
-    ...{ known: node => state.known.has(node), alone: () => state.isAlone, isNewcomer: () => state.isNewcomer },
+    membership: undefined,
+    revocations: [],
+    now: () => state.now,
+    onChange: () => undefined,
+    known: node => state.known.has(node),
+    alone: () => state.isAlone,
+    isNewcomer: () => state.isNewcomer,
     inviteStatus: registry.status,
     onUse: use => invites.admitted(use),
     onRefused: (_peer, rejection) => void state.rejections.push(rejection),
@@ -65,7 +77,11 @@ export async function host(joinedWith = token(), disk = new Map<string, Uint8Arr
     members: () => ({ certificateOf: (id: NodeId) => state.members.get(id) }),
   } as unknown as InvitesInit['directory']
   const invites = await createInvites({
-    ...{ registry, trust, directory, now: () => state.now, audit: { note: () => undefined } },
+    registry,
+    trust,
+    directory,
+    now: () => state.now,
+    audit: { note: () => undefined },
     log: pino({ level: 'warn' }, { write: line => void state.log.push(line) }),
     files: {
       readFile: async name => disk.get(name),

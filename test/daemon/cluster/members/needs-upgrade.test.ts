@@ -42,8 +42,14 @@ async function needAfter(...messages: Uint8Array[]): Promise<string | undefined>
       devices: { load: async () => undefined },
       documents: { load: async () => [] },
     },
-    ...{ profile: lan(), epoch: 1, record: record(self), random: seededRandom(1), log: quiet },
-    ...{ now: () => NOW, exactNow: () => NOW, onEvent: () => {} },
+    profile: lan(),
+    epoch: 1,
+    record: record(self),
+    random: seededRandom(1),
+    log: quiet,
+    now: () => NOW,
+    exactNow: () => NOW,
+    onEvent: () => {},
   } as unknown as MembersInit)
   onTestFinished(members.stop)
   // The verdict must be `ignore`, because `reject` would lower the score of the peer that relayed the message.

@@ -15,7 +15,8 @@ const [first, second, third, other] = ['first', 'second', 'third', 'other'] as N
 const members = (statuses: Readonly<Record<string, string>>) => {
   const launchedBy: Readonly<Record<string, NodeId>> = { second: first, third: second, other: second }
   const all = Object.entries(statuses).map(([id, status]) => ({
-    ...{ id, status },
+    id,
+    status,
     replaces: launchedBy[id] === undefined ? null : { node: launchedBy[id] },
   }))
   return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never

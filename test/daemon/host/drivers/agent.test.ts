@@ -24,7 +24,11 @@ afterEach(async () => {
 /** Starts the driver as a restarted daemon would. */
 async function started(): Promise<Driver> {
   const driver = createDriver(parse({ driver: 'agent', patience: '5s' }), {
-    ...{ layer: 'agent', directory: place.directory, node, random: seededRandom(7), log: quiet },
+    layer: 'agent',
+    directory: place.directory,
+    node,
+    random: seededRandom(7),
+    log: quiet,
     host: hostIn(place.directory),
     restart: () => {
       restarts += 1

@@ -42,7 +42,11 @@ function host() {
     return opened
   }
   return {
-    ...{ dir, data, identity, owners, unmount },
+    dir,
+    data,
+    identity,
+    owners,
+    unmount,
     rows: () => readFileSync(join(data, 'rows'), 'utf8'),
     /** Mounts a directory that stands for another disk. */
     mount(disk: string, path: string): void {

@@ -26,9 +26,20 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
 const evidence = (node: NodeId, at: number, change: Partial<Evidence> = {}): Evidence => ({
-  ...{ format: 'fleetd/evidence/1', node, name: 'gamma', layer: 'app', version: null, slot: 'a', cause: 'failed' },
-  ...{ image: 'ab'.repeat(32) as Digest, at: at as Millis, reason: 'http 500', log: '', drift: null },
-  ...{ program: { state: 'running', reason: '' }, health: { health: 'failing', reason: '' } },
+  format: 'fleetd/evidence/1',
+  node,
+  name: 'gamma',
+  layer: 'app',
+  version: null,
+  slot: 'a',
+  cause: 'failed',
+  image: 'ab'.repeat(32) as Digest,
+  at: at as Millis,
+  reason: 'http 500',
+  log: '',
+  drift: null,
+  program: { state: 'running', reason: '' },
+  health: { health: 'failing', reason: '' },
   ...change,
 })
 
@@ -59,7 +70,9 @@ test("deletes a node's oldest evidence bundle when it has too many, and keeps th
 
 test('shrinks an oversized bundle to the limit and keeps its summary', () => {
   const differences = Array.from({ length: 64 }, (_, index) => ({
-    ...{ path: `${index}`.repeat(1_000), what: 'content', content: 'x'.repeat(20_000) },
+    path: `${index}`.repeat(1_000),
+    what: 'content',
+    content: 'x'.repeat(20_000),
   }))
   const small = shrinkToLimit(evidence(one, 1, { log: '\u0001'.repeat(60_000), drift: { total: 99, differences } }))
   expect(encodeEvidence(small).bytes.byteLength).toBeLessThanOrEqual(LIMITS.evidence)
@@ -73,7 +86,9 @@ test('includes the content of small changed or added files, and only the paths o
   writeFileSync(join(dir, 'large'), 'x'.repeat(100_000))
   const drift = await withContent(
     {
-      ...{ files: 3, bytes: 0, total: 4 },
+      files: 3,
+      bytes: 0,
+      total: 4,
       differences: [
         { path: 'added', what: 'extra' },
         { path: 'gone', what: 'missing' },

@@ -11,7 +11,13 @@ const tcp = (first: number, last = first) => ({ protocol: 'tcp' as const, first,
 const DB = [tcp(5432)]
 
 const use = (name: string, changes: Partial<Observation> = {}): Observation => ({
-  ...{ name, version: 'v1', listening: [], published: [], declared: [], isSettled: false, mayTake: undefined },
+  name,
+  version: 'v1',
+  listening: [],
+  published: [],
+  declared: [],
+  isSettled: false,
+  mayTake: undefined,
   ...changes,
 })
 const db = (changes?: Partial<Observation>) => use('db', changes)

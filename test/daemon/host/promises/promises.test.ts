@@ -163,7 +163,10 @@ test('refuses to set the status of a host check that is unknown or is not a TTL 
 test('a promise must have exactly one type of check, and must name a layer if "replace" is set', () => {
   const of = (it: object) => promisesSchema.safeParse({ it })
   expect(of({ tcp: '127.0.0.1:80', repair: 'true' }).data?.it?.repair).toEqual({
-    ...{ run: 'true', timeout: 60_000, attempts: 3, backoff: 10_000 },
+    run: 'true',
+    timeout: 60_000,
+    attempts: 3,
+    backoff: 10_000,
   })
   for (const wrong of [{}, { ttl: '1h', exec: 'true' }, { exec: 'true', replace: true }, { ttl: '1h', port: 80 }])
     expect(of(wrong).success).toBe(false)

@@ -24,7 +24,9 @@ function responseTo({ packet }: Query, ...addresses: string[]): Buffer {
 
 async function start(init: Partial<ResolverInit>): Promise<NameServer> {
   const { port, close } = await startResolver({
-    ...{ host: HOST, port: await freePort(), isOwnClient: () => true },
+    host: HOST,
+    port: await freePort(),
+    isOwnClient: () => true,
     answerFleetName: async query => responseTo(query, '192.0.2.1'),
     forward: async query => responseTo(query, query.transport === 'udp' ? '192.0.2.2' : '192.0.2.3'),
     ...init,

@@ -174,7 +174,10 @@ test.each([
   const file = join(box.dir, 'shop.bundle')
   await writeFile(file, await bundleBytes(origin, image, { withPlan: true }))
   const deps = {
-    ...{ ...origin, retention: origin, labels: () => body, problemWith: async () => null },
+    ...origin,
+    retention: origin,
+    labels: () => body,
+    problemWith: async () => null,
     plans: { newest: () => (isKnown ? origin.plans : []) },
     rollouts: { assertPossible() {}, submit: async () => ({ phase }) },
   } as never

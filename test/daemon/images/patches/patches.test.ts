@@ -47,7 +47,11 @@ async function host(versions: readonly Uint8Array[], options: Partial<PatchConte
   const traffic = createTraffic()
   const offered: number[] = []
   const patches = createPatches({
-    ...{ store, traffic, log: quiet, random: seededRandom(1), now: () => millis(Date.now()) },
+    store,
+    traffic,
+    log: quiet,
+    random: seededRandom(1),
+    now: () => millis(Date.now()),
     network: {
       self,
       links: () => [],

@@ -44,7 +44,11 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
     },
   } as Channel
   const sender = createChunkSender({
-    ...{ channel, index, accepts, log: quiet, sent() {} },
+    channel,
+    index,
+    accepts,
+    log: quiet,
+    sent() {},
     store: chunksIn(held) as ImageStore,
     parts: createPartSender(channel, unthrottled, new AbortController().signal),
     hints: createReceivedHints(() => millis(0)).of(channel.peer),

@@ -176,17 +176,15 @@ describe('chunk compression between peers', () => {
     const stop = new AbortController()
     const done = download(
       {
-        ...{
-          image,
-          store,
-          traffic,
-          throttle: unthrottled,
-          pacer: unpaced,
-          log: quiet,
-          random: seededRandom(1),
-          stored() {},
-          progressed() {},
-        },
+        image,
+        store,
+        traffic,
+        throttle: unthrottled,
+        pacer: unpaced,
+        log: quiet,
+        random: seededRandom(1),
+        stored() {},
+        progressed() {},
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
         writeWindow: createWriteWindow(),
         providers: () => [PEER],

@@ -73,28 +73,29 @@ async function fetchNext(
   const shared = { log, throttle: unthrottled }
   const image = imageOf('2', after)
   void serve(tapped(theirs), {
-    ...{
-      ...shared,
-      store: storeOf([image], after).store,
-      traffic: createTraffic(),
-      superSeederOf: ({ index }) => createSuperSeeder(index.length),
-      opened: () => () => {},
-    },
+    ...shared,
+    store: storeOf([image], after).store,
+    traffic: createTraffic(),
+    superSeederOf: ({ index }) => createSuperSeeder(index.length),
+    opened: () => () => {},
     hints: createReceivedHints(() => millis(Date.now())),
   })
   const traffic = createTraffic()
   await download(
     {
-      ...{ ...shared, image, store: local.store, traffic, pacer: unpaced, random: seededRandom(1) },
+      ...shared,
+      image,
+      store: local.store,
+      traffic,
+      pacer: unpaced,
+      random: seededRandom(1),
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
-      ...{
-        writeWindow: createWriteWindow(),
-        providers: () => [PEER],
-        isNear: () => true,
-        now: () => millis(Date.now()),
-        stored() {},
-        progressed() {},
-      },
+      writeWindow: createWriteWindow(),
+      providers: () => [PEER],
+      isNear: () => true,
+      now: () => millis(Date.now()),
+      stored() {},
+      progressed() {},
     },
     AbortSignal.timeout(20_000),
   )
@@ -232,17 +233,20 @@ describe('a stalled peer', () => {
     const stop = new AbortController()
     const done = download(
       {
-        ...{ image, store: storeOf([imageOf('1', before), image], before).store, traffic: createTraffic() },
-        ...{ log: quiet, throttle: unthrottled, pacer: unpaced, random: seededRandom(1) },
+        image,
+        store: storeOf([imageOf('1', before), image], before).store,
+        traffic: createTraffic(),
+        log: quiet,
+        throttle: unthrottled,
+        pacer: unpaced,
+        random: seededRandom(1),
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
-        ...{
-          writeWindow: createWriteWindow(),
-          providers: () => [PEER],
-          isNear: () => true,
-          now: () => millis(Date.now()),
-          stored() {},
-          progressed() {},
-        },
+        writeWindow: createWriteWindow(),
+        providers: () => [PEER],
+        isNear: () => true,
+        now: () => millis(Date.now()),
+        stored() {},
+        progressed() {},
       },
       stop.signal,
     )

@@ -30,7 +30,11 @@ test('sends a chunk index in one small response when both hosts hold an earlier 
     return response
   }
   const learn = createManifestFetcher({
-    ...{ store: catalogOf(old), random: seededRandom(1), log: quiet, vouched: () => false, assertTrusted() {} },
+    store: catalogOf(old),
+    random: seededRandom(1),
+    log: quiet,
+    vouched: () => false,
+    assertTrusted() {},
     network: { self: nodeNumber(1), links: () => [], request } as Partial<Network> as Network,
     providers: () => [nodeNumber(2)],
     async admit(_digest, { index }) {

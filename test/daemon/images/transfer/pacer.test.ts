@@ -60,7 +60,11 @@ test('when a compressed chunk leaves flow-control credit unused, a waiting sende
       },
     } as Channel
     const granter = createCreditGranter({
-      ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
+      channel,
+      pacer,
+      throttle: unthrottled,
+      asked: () => asked,
+      signal: closing.signal,
       now: () => millis(now),
     })
     granter.consider()
@@ -96,7 +100,11 @@ test('grants flow-control credit for a new request while an earlier grant is sti
     } as Channel
     const pacer = createPacer(() => millis(now))
     const granter = createCreditGranter({
-      ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
+      channel,
+      pacer,
+      throttle: unthrottled,
+      asked: () => asked,
+      signal: closing.signal,
       now: () => millis(now),
     })
     granter.consider()

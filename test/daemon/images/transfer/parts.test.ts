@@ -48,7 +48,9 @@ async function transfer(
   chunks: readonly Uint8Array[] = contents,
 ) {
   const image = {
-    ...{ digest: sha256(Buffer.from('image')), index: indexOf(chunks), manifest: { name: 'shop', version: '1' } },
+    digest: sha256(Buffer.from('image')),
+    index: indexOf(chunks),
+    manifest: { name: 'shop', version: '1' },
   } as StoredImage
   const said: SwarmMessage[] = []
   const [ours, theirs] = memoryChannel(SELF, PEER, (_from, _to, action) => setImmediate(action))
@@ -71,7 +73,14 @@ async function transfer(
   const { held, store } = storeOf(image, [])
   await download(
     {
-      ...{ ...shared, image, store, throttle: down, pacer, random: seededRandom(1), stored() {}, progressed() {} },
+      ...shared,
+      image,
+      store,
+      throttle: down,
+      pacer,
+      random: seededRandom(1),
+      stored() {},
+      progressed() {},
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
       writeWindow: createWriteWindow(),
       providers: () => [PEER],

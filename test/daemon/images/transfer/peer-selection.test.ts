@@ -14,7 +14,10 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
   const open = new Set<NodeId>()
   const backoff = createPeerBackoff()
   const partners = createPeerSelector({
-    ...{ random: seededRandom(1), backoff, isNear, isSeed: peer => peer === SEED },
+    random: seededRandom(1),
+    backoff,
+    isNear,
+    isSeed: peer => peer === SEED,
     network: { links: () => providers.filter(peer => peer !== SEED) },
   })
   const look = (now: number, change: Partial<DownloadState> = {}): NodeId[] => {
@@ -90,7 +93,10 @@ test('a nearly finished download dials a neighbour that is still downloading in 
 test('dials more seeds at increasing intervals while a small download is stalled', () => {
   const [providers, open] = [nodes(30), new Set<NodeId>()]
   const select = createPeerSelector({
-    ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },
+    random: seededRandom(1),
+    backoff: createPeerBackoff(),
+    isNear: () => true,
+    isSeed: () => true,
     network: { links: () => [] },
   })
   const state = { providers, open, downloaders: [], connecting: new Set<NodeId>(), missing: 2 ** 20, paced: false }
@@ -107,7 +113,10 @@ test.each([
 ])('a host with %i neighbours dials a second seed after a small download has stalled for %i s', (links, seconds) => {
   const open = new Set([SEED])
   const select = createPeerSelector({
-    ...{ random: seededRandom(1), backoff: createPeerBackoff(), isNear: () => true, isSeed: () => true },
+    random: seededRandom(1),
+    backoff: createPeerBackoff(),
+    isNear: () => true,
+    isSeed: () => true,
     network: { links: () => [SEED, ...nodes(links - 1, 'neighbour')] },
   })
   const state = { open, downloaders: [], connecting: new Set<NodeId>(), missing: 2 ** 20, paced: false }

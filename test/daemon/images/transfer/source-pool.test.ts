@@ -27,8 +27,15 @@ function downloadAmongDevices({ areActive }: { areActive: boolean }) {
   }
   const pool = createSourcePool(
     {
-      ...{ image: { digest: 'image' }, network, pacer: { free: false }, log: quiet, random: seededRandom(1) },
-      ...{ providers: () => providers, isNear: () => true, isSeed: () => true, now: () => millis(Date.now()) },
+      image: { digest: 'image' },
+      network,
+      pacer: { free: false },
+      log: quiet,
+      random: seededRandom(1),
+      providers: () => providers,
+      isNear: () => true,
+      isSeed: () => true,
+      now: () => millis(Date.now()),
     },
     {
       swarm: { asked: () => ({ bytes: 0, chunks: 0 }), progress: () => ({ done: 0, total: 100_000 }) },

@@ -6,7 +6,12 @@ import { diskWith, ids, ledgerPeers, now, type Peer } from '../peers.ts'
 
 const first = { ...genesis('web', ids.slice(1, 4)), epoch: 2 }
 const drain = ({ id }: Peer): LedgerAction => ({
-  ...{ type: 'grant', node: id, zone: 'z', unavailable: [], drain: true, now: now() },
+  type: 'grant',
+  node: id,
+  zone: 'z',
+  unavailable: [],
+  drain: true,
+  now: now(),
 })
 const briefly = () => AbortSignal.timeout(1_500)
 

@@ -22,11 +22,25 @@ const survey = async ({ quorum, news }: Peer) => quorum.survey(await news.gather
 const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans()): Recovery =>
   recoveryOf(found, {
     all: [1, 2, 3, 4, 5].map(at => ({
-      ...{ id: ids[at]!, name: `n${at}`, status: 'alive', health: 'passing' as const, group: 'web', zone: 'z' },
-      ...{ tags: {}, class: 'server', layers: [], features: [], taint: [], addresses: [] },
+      id: ids[at]!,
+      name: `n${at}`,
+      status: 'alive',
+      health: 'passing' as const,
+      group: 'web',
+      zone: 'z',
+      tags: {},
+      class: 'server',
+      layers: [],
+      features: [],
+      taint: [],
+      addresses: [],
     })),
     plans,
-    ...{ now: now(), random: seededRandom(1), mayBeOut: [], unreached: undefined, disputed: undefined },
+    now: now(),
+    random: seededRandom(1),
+    mayBeOut: [],
+    unreached: undefined,
+    disputed: undefined,
   }).recovery
 
 beforeEach(() => {
@@ -124,7 +138,12 @@ test('refuses to recover a group with known rollout plans if no reachable host h
 
 test('refuses to draft a recovery if this host has missed an earlier recovery', async () => {
   const recovery = draftRecovery(second, {
-    ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
+    voters: [ids[1]!],
+    lost: [ids[2]!, ids[3]!],
+    members: [],
+    planned: 3,
+    now: now(),
+    chance: 1,
   })
   const [one, stranger] = [await start(1, diskWith(second)), await start(5)]
   one.view.acceptRecovery(recovery)

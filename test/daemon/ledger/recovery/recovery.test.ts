@@ -56,7 +56,13 @@ async function host(
 ) {
   const peer = await peers.start(at, disk)
   const member = (id: NodeId, status: string) => ({
-    ...{ id, status, name: `n${ids.indexOf(id)}`, group: 'web', zone: 'z', class: 'cloud', addresses: [] },
+    id,
+    status,
+    name: `n${ids.indexOf(id)}`,
+    group: 'web',
+    zone: 'z',
+    class: 'cloud',
+    addresses: [],
     layers: [{ layer: 'app', digest: image('v1') }],
   })
   const all = () => [
@@ -65,13 +71,11 @@ async function host(
     ...restored.map(id => ({ ...member(id, 'away'), class: 'intermittent' })),
   ]
   const node = {
-    ...{
-      network: peer.network,
-      now,
-      random: seededRandom(at),
-      log: quiet,
-      labels: () => ({ group: 'web', class: hostClass }),
-    },
+    network: peer.network,
+    now,
+    random: seededRandom(at),
+    log: quiet,
+    labels: () => ({ group: 'web', class: hostClass }),
     trust: { demand: () => authority },
     directory: {
       members: () => ({
@@ -91,7 +95,8 @@ async function host(
   const recoveries = createRecoveries(node, peer.groups, peers.plans)
   const report = createVoterReport(node, peer.groups, recoveries, { local: () => new Map() } as never)
   return {
-    ...{ ...peer, recoveries },
+    ...peer,
+    recoveries,
     draft: () => recoveries.draft('web', soon()),
     report: async () => (await report({ onlyLost: true }, soon()))[0],
   }
@@ -198,7 +203,8 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
 
   a.recoveries.accept(signed((await a.draft()).recovery))
   expect(await a.quorum.read(soon())).toMatchObject({
-    ...{ denied: last.denied, permits: [{ node: a.id }] },
+    denied: last.denied,
+    permits: [{ node: a.id }],
     fenced: expect.arrayContaining([ids[0], ids[2], ids[3]]),
   })
 })
@@ -228,7 +234,9 @@ test.each(['deleted', 'damaged'])(
     expect({ silent, rebuilt, lost: recovery.lost }).toEqual({ silent: [], rebuilt: true, lost: [NO_NODE] })
     founder.recoveries.accept(signed(recovery))
     expect(await founder.quorum.read(soon())).toMatchObject({
-      ...{ voters: [founder.id], fenced: [NO_NODE], targets: { app: image('v1') } },
+      voters: [founder.id],
+      fenced: [NO_NODE],
+      targets: { app: image('v1') },
     })
   },
 )

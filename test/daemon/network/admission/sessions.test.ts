@@ -29,7 +29,10 @@ async function host() {
     const peer = nodeIdOf(generateKeyPair().publicKey)
     const made = { aborted: false }
     const connection = {
-      ...{ id: String(count++), direction, remotePeer: peer, remoteAddr: 'somewhere' },
+      id: String(count++),
+      direction,
+      remotePeer: peer,
+      remoteAddr: 'somewhere',
       abort() {
         made.aborted = true
       },

@@ -65,8 +65,14 @@ describe('offline devices that block a rollout', () => {
 describe('a device that updates under a local plan', () => {
   const status = { layer: 'app', digest: image('v2'), version: 'v2', state: 'running' }
   const device = {
-    ...{ id: a, name: 'ship', group: 'web', class: 'intermittent', status: 'alive' },
-    ...{ tags: {}, features: ['releases'], layers: [status] },
+    id: a,
+    name: 'ship',
+    group: 'web',
+    class: 'intermittent',
+    status: 'alive',
+    tags: {},
+    features: ['releases'],
+    layers: [status],
   }
   const { signal } = new AbortController()
 

@@ -7,8 +7,18 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 const MANIFEST: Manifest = {
-  ...{ format: 1, name: 'shop', version: '1', kind: 'file', size: 1, chunks: 1, index: image('index') },
-  ...{ labels: {}, provenance: {}, requires: {}, barrier: false, reversible: true },
+  format: 1,
+  name: 'shop',
+  version: '1',
+  kind: 'file',
+  size: 1,
+  chunks: 1,
+  index: image('index'),
+  labels: {},
+  provenance: {},
+  requires: {},
+  barrier: false,
+  reversible: true,
 }
 const BYTES = encodeManifest(MANIFEST)
 const after = (ms: number) => () => new Promise<Uint8Array>(resolve => setTimeout(resolve, ms, BYTES))

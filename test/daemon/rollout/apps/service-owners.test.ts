@@ -9,7 +9,10 @@ const releaseOf = (layer: string, services: object) => ({ layer, run: { services
 
 /** A member that offers `db`. Each of its apps has a release that `declares` the service, `lacks` it, or is `lost`. */
 const host = (apps: Record<string, 'declares' | 'lacks' | 'lost'>, more: object = {}) => ({
-  ...{ name: 'n1', group: 'web', status: 'alive', services: [{ name: 'db' }] },
+  name: 'n1',
+  group: 'web',
+  status: 'alive',
+  services: [{ name: 'db' }],
   layers: Object.entries(apps).map(([layer, digest]) => ({ layer, digest })),
   ...more,
 })

@@ -4,7 +4,12 @@ import { sharedUsersIn, sharedUsersOn } from '../../../../daemon/rollout/apps/sh
 import { FleetError, type Preflight } from '../../../../protocol/index.ts'
 
 const program = (app: string, more: Partial<Program> = {}): Program => ({
-  ...{ app, user: 'www', uid: 33, isContainer: false, hasSecrets: true, hasUnpinnedVolumes: false },
+  app,
+  user: 'www',
+  uid: 33,
+  isContainer: false,
+  hasSecrets: true,
+  hasUnpinnedVolumes: false,
   ...more,
 })
 const container = (app: string, more: Partial<Program> = {}): Program => program(app, { isContainer: true, ...more })

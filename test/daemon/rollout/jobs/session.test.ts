@@ -19,7 +19,9 @@ async function untilLastReply(start: StartCommand) {
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
   const client = connect({
-    ...{ ...RUN_TLS, host: '127.0.0.1', port },
+    ...RUN_TLS,
+    host: '127.0.0.1',
+    port,
     pskCallback: () => RUN_PSK,
     checkServerIdentity: () => undefined,
   })
@@ -35,8 +37,12 @@ async function untilLastReply(start: StartCommand) {
 
 test('the host stays connected while a slow client has yet to read the output of a finished command', async () => {
   const { last, stream, client, served } = await untilLastReply(async () => ({
-    ...{ stdin: new PassThrough(), stdout: Readable.from([Buffer.from('a dump')]), stderr: Readable.from([]) },
-    ...{ resize: vi.fn(), stop: vi.fn(), result: Promise.resolve({ outcome: 'exited', code: 0 }) },
+    stdin: new PassThrough(),
+    stdout: Readable.from([Buffer.from('a dump')]),
+    stderr: Readable.from([]),
+    resize: vi.fn(),
+    stop: vi.fn(),
+    result: Promise.resolve({ outcome: 'exited', code: 0 }),
   }))
   expect(last.type).toBe('ended')
   await vi.advanceTimersByTimeAsync(AN_HOUR_MS)

@@ -101,8 +101,15 @@ function host(format: Format = 'per-app', fetch: LayerImages['fetch'] = async ()
 }
 
 const BOUND: Intent = {
-  ...{ act: 'replace', plan: update.id, token: 1, kind: 'replace', from: image('o1'), to: image('o2') },
-  ...{ minHealthy: 1_000, deadline: 10_000, failure: null },
+  act: 'replace',
+  plan: update.id,
+  token: 1,
+  kind: 'replace',
+  from: image('o1'),
+  to: image('o2'),
+  minHealthy: 1_000,
+  deadline: 10_000,
+  failure: null,
 }
 
 test('when permits are per host (legacy ledger), a layer waits while another layer holds the permit', async () => {

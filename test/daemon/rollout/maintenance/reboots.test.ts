@@ -15,7 +15,12 @@ function world() {
   let now = 0
   const value = (): LedgerValue => ({ ...genesis('web', [node]), permits })
   const permit = (kind: Permit['kind'], holder?: string): Permit => ({
-    ...{ token: 7, node, zone: 'a', generation: 1, since: 0 as Millis, kind },
+    token: 7,
+    node,
+    zone: 'a',
+    generation: 1,
+    since: 0 as Millis,
+    kind,
     ...(holder === undefined ? {} : { holder }),
   })
   return {

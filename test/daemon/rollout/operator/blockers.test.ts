@@ -30,7 +30,13 @@ function rollout(
     signed.body.layer,
   )
   const all = NODES.slice(0, 4).map((id, at) => ({
-    ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', replaces: null },
+    id,
+    name: `n${at}`,
+    group: 'web',
+    zone: 'a',
+    status: 'alive',
+    health: 'passing',
+    replaces: null,
     layers: SERVING,
     drained: null,
     ...changes[at],

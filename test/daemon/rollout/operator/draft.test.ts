@@ -43,7 +43,11 @@ const next = (ledger: Group, from: string): string => nextOnUpgradePath(ledger.p
 
 const device = (version: string | null, features: string[] = []) =>
   ({
-    ...{ id: NODES[0], name: `on-${version}`, group: 'web', status: 'away', features },
+    id: NODES[0],
+    name: `on-${version}`,
+    group: 'web',
+    status: 'away',
+    features,
     layers: [{ layer: 'app', digest: version && image(version) }],
   }) as unknown as Member
 

@@ -16,7 +16,8 @@ const pinned = (more: Partial<Placement>): Placement => ({
 })
 const on = (...hosts: NodeId[]) => ({ roster: hosts, placement: pinned({ hosts }) })
 const replicasOn = (...hosts: NodeId[]) => ({
-  ...{ roster: hosts, assignment: hosts },
+  roster: hosts,
+  assignment: hosts,
   placement: pinned({ replicas: hosts.length }),
 })
 
@@ -27,7 +28,11 @@ const withData = (since = 1) => runs({ since })
 
 /** `hosts` overrides what each member reports. Null takes it off the member list. */
 const viewOf = (ledger: Group, hosts: Record<NodeId, object | null> = {}, restored: NodeId[] = []) => ({
-  ...{ value: ledger.value, plans: knownPlans, now: NOW, watchingSince: NOW, restored },
+  value: ledger.value,
+  plans: knownPlans,
+  now: NOW,
+  watchingSince: NOW,
+  restored,
   labelsOf: ({ name, disk }: never) => ({
     name,
     matches: (tags: [string, string][]) => tags.every(([, is]) => is === disk),
@@ -35,8 +40,16 @@ const viewOf = (ledger: Group, hosts: Record<NodeId, object | null> = {}, restor
   members: [a, b, c]
     .filter(id => hosts[id] !== null)
     .map(id => ({
-      ...{ id, name: id, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [], disk: 'ssd' },
-      ...{ features: [RUNS_RELEASES, 'app-data'], ...hosts[id] },
+      id,
+      name: id,
+      group: 'web',
+      zone: 'z',
+      status: 'alive',
+      drained: null,
+      layers: [],
+      disk: 'ssd',
+      features: [RUNS_RELEASES, 'app-data'],
+      ...hosts[id],
     })) as never,
 })
 

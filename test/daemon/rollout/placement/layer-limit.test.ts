@@ -18,8 +18,16 @@ const LOST = { status: 'failed', since: 0 }
 /** A view in which the first of `hosts` is assigned the app's only replica. */
 function viewOf(...hosts: object[]) {
   const members = hosts.map((host, at) => ({
-    ...{ id: NODES[at], name: `n${at}`, group: 'web', zone: 'z', status: 'alive', drained: null, tags: {} },
-    ...{ features: ['releases', 'app-ledger', RUNS_RELEASES], layers: [], ...host },
+    id: NODES[at],
+    name: `n${at}`,
+    group: 'web',
+    zone: 'z',
+    status: 'alive',
+    drained: null,
+    tags: {},
+    features: ['releases', 'app-ledger', RUNS_RELEASES],
+    layers: [],
+    ...host,
   }))
   return { value: ledger.value, members, labelsOf: () => labels, now: NOW, watchingSince: 0 }
 }

@@ -17,8 +17,10 @@ const LIMITS = new Map(
 
 const EVERYWHERE: Partial<Plan> = { roster: [A, B, C] }
 const replicas = (count: number, failover: number | null = 60_000): Placement => ({
-  ...{ replicas: count, failover },
-  ...{ tags: [], hosts: [] },
+  replicas: count,
+  failover,
+  tags: [],
+  hosts: [],
 })
 const withDatabase = (where: Partial<Plan>, limit = 600): Group =>
   group().roll(`db-${limit}`, { layer: 'db', ...where })
@@ -26,11 +28,24 @@ const withDatabase = (where: Partial<Plan>, limit = 600): Group =>
 /** Builds a placement view of hosts a, b and c, each with 1000 MiB of memory. */
 function viewOf({ value }: Group, changes: Record<string, object> = {}): PlacementView {
   const members = Object.entries({ a: A, b: B, c: C }).map(([name, id]) => ({
-    ...{ id, name, group: 'web', zone: 'z', status: 'alive', drained: null, layers: [], since: 0, tags: {} },
-    ...{ features: [RUNS_RELEASES], memory: 1000 * MIB, ...changes[name] },
+    id,
+    name,
+    group: 'web',
+    zone: 'z',
+    status: 'alive',
+    drained: null,
+    layers: [],
+    since: 0,
+    tags: {},
+    features: [RUNS_RELEASES],
+    memory: 1000 * MIB,
+    ...changes[name],
   }))
   return {
-    ...{ value, members: members as never, now: NOW, watchingSince: millis(0) },
+    value,
+    members: members as never,
+    now: NOW,
+    watchingSince: millis(0),
     labelsOf: ({ name, tags }) => ({ name, matches: select => select.every(([key, text]) => tags[key] === text) }),
     memory: { limitOf: digest => LIMITS.get(digest) ?? 0, plans: knownPlans },
   }

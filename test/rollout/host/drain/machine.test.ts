@@ -15,7 +15,12 @@ import { NODES, NOW } from '../../ledger/fixtures.ts'
 
 const node = NODES[0]!
 const permit = (token: number, kind: Permit['kind'] = 'drain'): Permit => ({
-  ...{ token, node, zone: 'z', kind, generation: 1, since: NOW },
+  token,
+  node,
+  zone: 'z',
+  kind,
+  generation: 1,
+  since: NOW,
 })
 const ledger = (...permits: Permit[]): DrainInput => ({
   type: 'ledger',

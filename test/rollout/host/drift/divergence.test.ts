@@ -22,7 +22,12 @@ const NO_BITS = new Uint8Array(1)
 function groupOf(phase: AppState['phase'], ...bodies: Partial<Plan>[]): AppState {
   const plans = bodies.map((body, at) => plan({ generation: at + 1, roster: [NODES[6]!], ...body }))
   const history = plans.map(({ id, body: { generation, layer, image } }) => ({
-    ...{ generation, plan: id, layer, image, version: `shop:${generation}`, since: NOW },
+    generation,
+    plan: id,
+    layer,
+    image,
+    version: `shop:${generation}`,
+    since: NOW,
     end: generation === plans.length ? null : { phase: 'done' as const, reason: '', ok: 1, failed: 0, at: NOW },
   }))
   const targets = { app: plans.at(phase === 'done' ? -1 : -2)!.body.image }
@@ -141,7 +146,8 @@ describe('divergenceOf', () => {
   test('does not report any host as out of date if the layer has never been rolled out', () => {
     const idle = appState(ledgerWith(), 'app')
     expect(divergenceOf(idle, [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
-      ...{ wanted: null, stragglers: [] },
+      wanted: null,
+      stragglers: [],
       running: [{ nodes: 1 }, { nodes: 1 }],
     })
   })

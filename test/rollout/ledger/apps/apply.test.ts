@@ -209,7 +209,10 @@ describe('placement', () => {
     const first = recovered(recoverySchema.parse(JSON.parse(JSON.stringify(draft))))
     expect(decodeValue(encodeValue(first))).toStrictEqual(first)
     expect(appState(first, 'app')).toMatchObject({
-      ...{ phase: 'idle', placement: ledger.app().placement, assignment: [a, b], budget: { hosts: 2 } },
+      phase: 'idle',
+      placement: ledger.app().placement,
+      assignment: [a, b],
+      budget: { hosts: 2 },
       target: { image: image('v1'), hold: { cause: 'recovered' } },
       history: [{ end: { phase: 'done' } }, { end: { phase: 'aborted' } }],
     })

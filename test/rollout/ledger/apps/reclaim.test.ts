@@ -8,7 +8,8 @@ import { type Group, grant, group } from '../group.ts'
 
 const [a, b, c] = NODES
 const reclaim = ({ value }: Group, node) => ({
-  ...{ type: 'reclaim', node },
+  type: 'reclaim',
+  node,
   tokens: value.permits.filter(permit => permit.node === node).map(({ token }) => token),
 })
 const holding = (ledger = group()) => ledger.roll('v1').start('v2').act(grant(a))

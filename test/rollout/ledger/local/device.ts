@@ -60,7 +60,11 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     return true
   }
   const input = (hasQuorum: boolean): ReconcileInput => ({
-    ...{ node: DEVICE, state: device.state, group: device.heard, hasQuorum, now: later(time) },
+    node: DEVICE,
+    state: device.state,
+    group: device.heard,
+    hasQuorum,
+    now: later(time),
     isIntermittent: device.isIntermittent,
     // The device has no tags.
     matches: select => select.length === 0,
@@ -87,7 +91,11 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     return reconcileSteps(input(hasQuorum)).map(perform).includes(true)
   }
   return {
-    ...{ device, app, own, act, reconcile },
+    device,
+    app,
+    own,
+    act,
+    reconcile,
     began: () => device.began.map(({ generation }) => generation),
     followed: () => followedLedgers(input(false)).map(({ plan }) => plan!.body.layer),
     keyOf: (layer: string) => localKeyOf(input(false), layer),
@@ -101,9 +109,14 @@ export function deviceAndGroup(initial: LedgerValue = ledgerWith()) {
     /** Signs a plan, and returns whether the group's ledger has accepted it. */
     start(local: boolean, version: string, layer = 'app', changes: Partial<Plan> = {}): boolean {
       const next = plan({
-        ...{ generation: group.generation + 1, image: image(version), layer, roster: [DEVICE, VOTER] },
+        generation: group.generation + 1,
+        image: image(version),
+        layer,
+        roster: [DEVICE, VOTER],
         ...(local ? { coordination: 'local', strategy: 'at-once' } : {}),
-        ...{ force: true, maxFailed: 5, notAfter: later(time + 1_000) },
+        force: true,
+        maxFailed: 5,
+        notAfter: later(time + 1_000),
         previous: settled(app(layer)).target?.image ?? null,
         ...changes,
       })

@@ -32,7 +32,12 @@ const start: LedgerAction = { type: 'start', plan: p, now: NOW }
 const huge: LedgerValue = {
   ...applied(first, start),
   permits: Array.from({ length: FORMAT === 'legacy' ? 1_000 : 3_000 }, (_, token) => ({
-    ...{ token, node: NODES[0]!, zone: 'z', kind: 'replace' as const, generation: 1, since: NOW },
+    token,
+    node: NODES[0]!,
+    zone: 'z',
+    kind: 'replace' as const,
+    generation: 1,
+    since: NOW,
   })),
 }
 const accept = (

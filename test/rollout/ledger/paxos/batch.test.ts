@@ -74,8 +74,14 @@ function register(first: LedgerValue, { isOld = false, votersNow = NOW, plans = 
   }
   const clientAt = (at: number, plan = knownPlans) =>
     createLedgerClient({
-      ...{ self: VOTERS[at]!, epoch: new KnownEpoch(first), known: () => first, plan, send },
-      ...{ mayWrite: () => true, random: seededRandom(at), now: () => millis(Date.now()) },
+      self: VOTERS[at]!,
+      epoch: new KnownEpoch(first),
+      known: () => first,
+      plan,
+      send,
+      mayWrite: () => true,
+      random: seededRandom(at),
+      now: () => millis(Date.now()),
     })
   return { rounds, clientAt, link }
 }

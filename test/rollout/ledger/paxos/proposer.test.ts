@@ -16,8 +16,12 @@ const [a, b, dead] = NODES as [NodeId, NodeId, NodeId]
 test('a read falls back to a Paxos prepare after one timeout if two voters disagree and the third is dead', () => {
   const value = genesis('web', [a, b, dead])
   const proposer = createProposer({
-    ...{ self: a, first: value, round: 0, action: null },
-    ...{ plan: () => undefined, random: seededRandom(1) },
+    self: a,
+    first: value,
+    round: 0,
+    action: null,
+    plan: () => undefined,
+    random: seededRandom(1),
   })
   const wake = (effects: ProposerEffect[]) =>
     proposer.step(effects.find(effect => effect.type === 'wakeAt')!.at, { type: 'wake' })
@@ -35,8 +39,13 @@ async function duringCanary(action, reversible = true) {
   const states = new Map(first.voters.map(node => [node, { first, value: first, promised: ballot, accepted: ballot }]))
   const context = { plan: knownPlans, planRejection: () => undefined, recovered: () => undefined, now: () => NOW }
   const client = createLedgerClient({
-    ...{ self: b, epoch: new KnownEpoch(first), plan: knownPlans, mayWrite: () => true },
-    ...{ random: seededRandom(1), now: () => NOW, known: () => first },
+    self: b,
+    epoch: new KnownEpoch(first),
+    plan: knownPlans,
+    mayWrite: () => true,
+    random: seededRandom(1),
+    now: () => NOW,
+    known: () => first,
     async send(self, request) {
       const { state, reply } = vote(states.get(self), request, { ...context, self })
       states.set(self, state)

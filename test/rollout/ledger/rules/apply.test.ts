@@ -127,9 +127,9 @@ describe('drain permits', () => {
 
   test('does not count an unhealthy drained host as a rollout failure', () => {
     const value = applied(began, grant(a), release(a, 1), drain(a))
-    const unwell: LedgerAction = { type: 'unwell', node: a, generation: 1, reason: 'stopped', now: NOW }
-    expect(refused(value, unwell)).toBe('turn')
-    expect(refused(applied(value, release(a, 2)), unwell)).toBe('allowed')
+    const unhealthy: LedgerAction = { type: 'unwell', node: a, generation: 1, reason: 'stopped', now: NOW }
+    expect(refused(value, unhealthy)).toBe('turn')
+    expect(refused(applied(value, release(a, 2)), unhealthy)).toBe('allowed')
   })
 
   test('if a host skipped while drained later fails to update, it may not retry and the rollout stays done', () => {
@@ -447,7 +447,11 @@ describe('operator commands', () => {
 
   test("rejects a host's report that it is already updated if the generation or image is wrong", () => {
     const word = (generation: number, name: string): LedgerAction => ({
-      ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
+      type: 'already',
+      node: a,
+      generation,
+      image: image(name),
+      now: NOW,
     })
     const went = applied(rolling, grant(a), release(a, rolling.nextToken), order('undo'))
     expect(refused(went, word(1, 'v2'))).toBe('stale')

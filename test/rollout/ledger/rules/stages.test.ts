@@ -41,13 +41,11 @@ function ledger(under: Statement<Plan>) {
     return isRefusal(result) ? result : undefined
   }
   const grant = (at: number, now = NOW, unavailable: number[] = []): LedgerAction => ({
-    ...{
-      type: 'grant',
-      node: NODES[at]!,
-      zone: 'z',
-      unavailable: unavailable.map(other => ({ node: NODES[other]!, zone: 'z' })),
-      now,
-    },
+    type: 'grant',
+    node: NODES[at]!,
+    zone: 'z',
+    unavailable: unavailable.map(other => ({ node: NODES[other]!, zone: 'z' })),
+    now,
   })
   did({ type: 'start', plan: under, now: NOW })
   return {
@@ -63,7 +61,7 @@ function ledger(under: Statement<Plan>) {
     },
   }
 }
-const unwell = (at: number): LedgerAction => ({
+const unhealthy = (at: number): LedgerAction => ({
   type: 'unwell',
   node: NODES[at]!,
   generation: 1,
@@ -149,13 +147,13 @@ describe('health monitoring of updated hosts', () => {
   test('counts each host that turns unhealthy after updating as one failure, and includes it in the rollback', () => {
     const l = ledger(plan(WAVES))
     l.replace(0)
-    l.did(unwell(0))
+    l.did(unhealthy(0))
     expect(view(l.value())).toMatchObject({ phase: 'soaking', denied: [] })
-    expect(l.refused(unwell(0))).toMatchObject({ refused: 'unchanged' })
-    expect(l.refused(unwell(1))).toMatchObject({ refused: 'turn' })
+    expect(l.refused(unhealthy(0))).toMatchObject({ refused: 'unchanged' })
+    expect(l.refused(unhealthy(1))).toMatchObject({ refused: 'turn' })
     l.did(soaked(later(10_000)))
     l.replace(1)
-    l.did(unwell(1))
+    l.did(unhealthy(1))
     expect(view(l.value())).toMatchObject({ phase: 'reversing', denied: [image('v2')] })
     l.did(l.grant(1))
     expect(l.value().permits.at(-1)).toMatchObject({ kind: 'revert' })
@@ -165,16 +163,16 @@ describe('health monitoring of updated hosts', () => {
   test('rolls back if a canary becomes unhealthy during the soak', () => {
     const l = ledger(plan({ canary: 1, soak: 1_000, maxFailed: 5, previous: image('v1') }))
     l.replace(0)
-    l.did(unwell(0))
+    l.did(unhealthy(0))
     expect(view(l.value()).phase).toBe('reversing')
   })
 
   test('rejects a report that a host is unhealthy once the rollout is done or rolling back', () => {
     const l = ledger(plan({ roster: NODES.slice(0, 1), previous: image('v1') }))
     l.replace(0)
-    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(unhealthy(0))).toMatchObject({ refused: 'phase' })
     l.did(order('undo'))
-    expect(l.refused(unwell(0))).toMatchObject({ refused: 'phase' })
+    expect(l.refused(unhealthy(0))).toMatchObject({ refused: 'phase' })
   })
 })
 
@@ -191,7 +189,12 @@ describe('per-zone limit', () => {
     expect(crowdedZones({ ...l.value(), permits: [0, 1].map(at => permit(at)) }, plan({ zones }).body)).toEqual(['a'])
   })
   const permit = (at: number): LedgerValue['permits'][0] => ({
-    ...{ token: at, node: NODES[at]!, zone: 'z', kind: 'replace', generation: 1, since: NOW },
+    token: at,
+    node: NODES[at]!,
+    zone: 'z',
+    kind: 'replace',
+    generation: 1,
+    since: NOW,
   })
 
   test("counts unavailable members against their zone's limit", () => {

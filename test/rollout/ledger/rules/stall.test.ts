@@ -14,8 +14,17 @@ function stalled(ledger: Group = group().roll('v1').start('v2').step(a)): Group 
 
 const moveOf = (ledger: Group) =>
   nextMove({
-    ...{ now: NOW, app: ledger.app(), plans: knownPlans, node: b, rosterId: b, host: labels, current: image('v1') },
-    ...{ failing: false, removable: true, reinstall: null, consent: null },
+    now: NOW,
+    app: ledger.app(),
+    plans: knownPlans,
+    node: b,
+    rosterId: b,
+    host: labels,
+    current: image('v1'),
+    failing: false,
+    removable: true,
+    reinstall: null,
+    consent: null,
   })
 
 describe('a rollout that stalled while waiting for a host to request its permit', () => {

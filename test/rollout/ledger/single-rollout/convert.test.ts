@@ -51,7 +51,7 @@ test("converting a legacy ledger keeps an app's desired image and budget even if
 
 test('conversion to the per-app format preserves unknown fields', () => {
   const ledger = group('legacy').roll('v1')
-  ledger.value = { ...ledger.value, ...{ quota: 7 } }
+  ledger.value = { ...ledger.value, quota: 7 }
   expect(converted(ledger).finish().value).toMatchObject({ quota: 7 })
 })
 

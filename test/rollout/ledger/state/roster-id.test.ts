@@ -8,11 +8,20 @@ import { applied, attempt, ledgerWith, view } from '../formats.ts'
 const p = plan({ previous: image('v1'), roster: NODES.slice(0, 2), maxFailed: 1 })
 const [old, other, fresh] = NODES as [(typeof NODES)[number], (typeof NODES)[number], (typeof NODES)[number]]
 const grant = (node: typeof old, seat?: typeof old): LedgerAction => ({
-  ...{ type: 'grant', node, zone: 'z', unavailable: [], now: NOW },
+  type: 'grant',
+  node,
+  zone: 'z',
+  unavailable: [],
+  now: NOW,
   ...(seat === undefined ? {} : { seat }),
 })
 const release = (node: typeof old, token: number): LedgerAction => ({
-  ...{ type: 'release', node, token, outcome: 'ok', reason: '', now: NOW },
+  type: 'release',
+  node,
+  token,
+  outcome: 'ok',
+  reason: '',
+  now: NOW,
 })
 const begun = applied(ledgerWith({ app: image('v1') }), { type: 'start', plan: p, now: NOW })
 

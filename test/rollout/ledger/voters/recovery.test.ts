@@ -134,7 +134,11 @@ test('a voter refuses a recovered ledger unless an operator has signed the recov
 test('a node that got its permit from a ledger recovery releases the permit without updating', () => {
   const next = plan({ roster: NODES.slice(2, 6), generation: first.generation + 1 })
   const machine = createReplacement({
-    ...{ node: NODES[3]!, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) },
+    node: NODES[3]!,
+    layer: 'app',
+    current: image('v1'),
+    intent: null,
+    random: seededRandom(1),
   })
   const started = attempt(first, { type: 'start', plan: next, now: NOW })
   if (isRefusal(started)) throw new Error(started.reason)

@@ -21,7 +21,13 @@ export function createChecks(world: () => World): Checks {
   const stages = createStageCheck(world)
   return {
     stages,
-    ...{ disruption, targets, budget, leaves, denials, data, jobs: createJobCheck(world) },
+    disruption,
+    targets,
+    budget,
+    leaves,
+    denials,
+    data,
+    jobs: createJobCheck(world),
     committed(before, value) {
       disruption.committed(before, value)
       stages.committed(before, value)

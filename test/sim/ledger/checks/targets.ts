@@ -104,7 +104,7 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
     [!isBound, /does not select|applies only to|no longer records/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
     [hasFailures && world.checks.targets.wasStoodInFor(host, newest!), /took its place/],
-    [layer.wasUnwellIn === newest?.generation && hasFailures, /became unhealthy afterwards/],
+    [layer.wasUnhealthyIn === newest?.generation && hasFailures, /became unhealthy afterwards/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
     [layer.isSystem && layer.hasFailedOnce, /failed on this host .* not boot this image again/],
   ]

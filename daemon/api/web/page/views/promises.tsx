@@ -4,10 +4,7 @@ import { useAnswer } from '../live.ts'
 import { Section, Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
-/**
- * Lists one member's host promises (health objectives), or all unmet ones in the fleet. Renders nothing if there are
- * none.
- */
+/** Lists one member's host promises, or all unmet ones in the fleet. Renders nothing if there are none. */
 export function Promises({ node }: { node?: string }) {
   const query = node === undefined ? '' : `?node=${encodeURIComponent(node)}`
   const answer = useAnswer<PromisesView>(`v1/promises${query}`, node === undefined ? 30_000 : 5_000)

@@ -13,8 +13,13 @@ export const keepingCalls = ({ fake, trip, demand }: Ground) =>
       fake.nodeOrders.push(body)
       if (body.act === 'drain')
         fake.drain = {
-          ...{ act: 'stay', token: 7, since: 1_700_000_000_000 as Millis, reason: body.reason },
-          ...{ by: '', failure: '', waitingFor: '' },
+          act: 'stay',
+          token: 7,
+          since: 1_700_000_000_000 as Millis,
+          reason: body.reason,
+          by: '',
+          failure: '',
+          waitingFor: '',
         }
       if (body.act === 'undrain') fake.drain = null
       return {

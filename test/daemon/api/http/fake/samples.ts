@@ -43,8 +43,16 @@ export function member(name: string, change: Partial<MemberView> = {}): MemberVi
 }
 
 export const keptPromise = (promise: string, change: Partial<HostPromiseView> = {}): HostPromiseView => ({
-  ...{ promise, node: nodeId(), nodeName: 'beta', status: 'alive', state: 'kept', reason: '', kept: 0.9994 },
-  ...{ brokenAt: 1_700_000_000_000 as Millis, repairedAt: null, ...change },
+  promise,
+  node: nodeId(),
+  nodeName: 'beta',
+  status: 'alive',
+  state: 'kept',
+  reason: '',
+  kept: 0.9994,
+  brokenAt: 1_700_000_000_000 as Millis,
+  repairedAt: null,
+  ...change,
 })
 
 export const IDLE: RolloutStatusView = {
@@ -77,9 +85,19 @@ export const CHECKUP: CheckupResult = {
 const LOST = nodeIdOf(generateKeyPair().publicKey)
 /** An unsigned ledger recovery statement for a group that has lost one voter. */
 export const RECOVERED: Recovery = {
-  ...{ group: 'web', epoch: 1_000_007, voters: [nodeIdOf(generateKeyPair().publicKey)], lost: [LOST], fenced: [LOST] },
-  ...{ members: [{ node: nodeIdOf(generateKeyPair().publicKey), zone: 'a' }], version: 8, generation: 4 },
-  ...{ nextToken: 1_000_009, targets: {}, denied: [], at: 1_700_000_000_000 as Millis, reason: '' },
+  group: 'web',
+  epoch: 1_000_007,
+  voters: [nodeIdOf(generateKeyPair().publicKey)],
+  lost: [LOST],
+  fenced: [LOST],
+  members: [{ node: nodeIdOf(generateKeyPair().publicKey), zone: 'a' }],
+  version: 8,
+  generation: 4,
+  nextToken: 1_000_009,
+  targets: {},
+  denied: [],
+  at: 1_700_000_000_000 as Millis,
+  reason: '',
 }
 
 /** The drift report of a layer that has an active hotfix and one modified file. */
@@ -91,20 +109,34 @@ export const KEPT: LayerDrift = {
   until: null,
   marks: [
     {
-      ...{ why: 'hotfix', reason: 'ticket 812', by: 'cd'.repeat(32) },
+      why: 'hotfix',
+      reason: 'ticket 812',
+      by: 'cd'.repeat(32),
       at: 1_700_000_000_000 as Millis,
       due: 1_700_000_060_000 as Millis,
     },
   ],
   compared: {
-    ...{ at: 1_700_000_000_000 as Millis, files: 3, bytes: 2048, total: 1, error: null },
+    at: 1_700_000_000_000 as Millis,
+    files: 3,
+    bytes: 2048,
+    total: 1,
+    error: null,
     differences: [{ path: 'lib/prices.js', what: 'content' }],
   },
 }
 
 export const EVIDENCE: Evidence = {
-  ...{ format: 'fleetd/evidence/1', node: nodeId(), name: 'alpha', layer: 'app', slot: 'a', version: 'shop:v1' },
-  ...{ image: KEPT.image!, at: 1_700_000_000_000 as Millis, cause: 'failed', reason: 'http 500' },
+  format: 'fleetd/evidence/1',
+  node: nodeId(),
+  name: 'alpha',
+  layer: 'app',
+  slot: 'a',
+  version: 'shop:v1',
+  image: KEPT.image!,
+  at: 1_700_000_000_000 as Millis,
+  cause: 'failed',
+  reason: 'http 500',
   program: { state: 'backoff', reason: 'exit code 3' },
   health: { health: 'failing', reason: 'http 500' },
   log: 'listening\ncannot read prices',

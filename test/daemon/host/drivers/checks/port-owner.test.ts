@@ -55,7 +55,9 @@ describe('port ownership on real sockets', () => {
 })
 
 const holder = (name: string, more: Partial<Finding['holder']> = {}): Finding['holder'] => ({
-  ...{ name, app: undefined, isOlder: true },
+  name,
+  app: undefined,
+  isOlder: true,
   ...more,
 })
 const PUBLISHES = container({ ports: ['8080:80'], ...checkOf(8080) })

@@ -57,7 +57,9 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     }, 60_000)
     const image = sha256(Buffer.from(dir))
     const instanceOf = (run: object) => ({
-      ...{ image, slot, fromRelease: true },
+      image,
+      slot,
+      fromRelease: true,
       run: settings.runSchema.parse(run),
       env: { FLEET_DATA: data },
     })

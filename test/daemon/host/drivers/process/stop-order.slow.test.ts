@@ -36,8 +36,11 @@ afterEach(() => place.close())
 
 const open = (): Program =>
   createProgram({
-    ...{ directory: place.directory, random: seededRandom(1), log: quiet },
-    ...{ now: () => performance.now(), onChange: () => undefined },
+    directory: place.directory,
+    random: seededRandom(1),
+    log: quiet,
+    now: () => performance.now(),
+    onChange: () => undefined,
   })
 const untilReady = () => eventually('the worker', () => existsSync(notes) && textOf(notes) === 'ready\n')
 const noted = (): string[] => textOf(notes).trim().split('\n').slice(1)
