@@ -10,7 +10,8 @@ test.skipIf(lacks(...NAMESPACES))(
   'the rollout trace checker detects daemons that do not enforce the disruption budget',
   async () => {
     const program = resolve(import.meta.dirname, '../../../dist/test/without-budget/fleetd.js')
-    await bundleDaemon(program, { 'rollout/ledger/rules/budget.ts': 'test/netns/rollouts/no-budget.ts' })
+    const stub = 'test/netns/rollouts/no-budget.ts'
+    await bundleDaemon(program, { 'rollout/ledger/rules/budget.ts': stub, 'rollout/ledger/apps/budget.ts': stub })
     const fleet = await rolloutFleet(7, { program })
     try {
       // Block the drain hooks so that updates overlap. Otherwise the first hosts might finish before the others begin.

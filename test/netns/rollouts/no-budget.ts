@@ -1,5 +1,6 @@
-// Replaces rollout/ledger/rules/budget.ts, so that the voters grant any number of permits. The named exports below override
-// the originals from `export *`.
+// Replaces the ledger's two budget modules, so that the voters grant any number of permits. The named exports below
+// override the originals from `export *`.
+export * from '../../../rollout/ledger/apps/budget.ts'
 export * from '../../../rollout/ledger/rules/budget.ts'
 
 export const overBudget = (): undefined => undefined
