@@ -101,7 +101,9 @@ test('upgrading from a tarball updates every group one host at a time, without r
   const watched = disruptions(daemons)
   watched.forget()
   const { code, stdout, stderr } = await upgrade(join(box.dir, 'next.tar.gz'))
-  expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
+  // The only permitted notice, which fleetctl prints if the copy takes over two seconds.
+  const copying = /^Copying fleetd:9\.0\.0 to n\d before the rollout starts; --no-copy skips this\.\n/gm
+  expect({ code, stderr: stderr.replace(copying, '') }).toEqual({ code: 0, stderr: '' })
   expect(stdout).toMatch(/fleetd 9.0.0 runs on n0, n1, n2\n$/)
   expect(stdout).not.toMatch(/write-off|force-leave|recover|reboot/)
   expect(watched.list()).toHaveLength(GROUPS.length)
