@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { capabilitiesOfVoters } from '../../protocol/index.ts'
+import { lastCompleted } from '../ledger/apps/history.ts'
 import { capabilitiesOfLedger } from '../ledger/formats.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import type { ActionOf, App } from '../ledger/state/value.ts'
@@ -44,6 +45,7 @@ export function dataUpdate(view: RolloutsView, app: App): ActionOf<'record-data'
   return {
     type: 'record-data',
     app: app.layer,
+    completed: lastCompleted(app),
     from: app.data ?? null,
     to: { ...app.data, ...to },
     ...(pins && { pins }),

@@ -2,8 +2,8 @@
 // it is still known when such a host is down or gone.
 import { type LayerData, type NodeId, type Placement, type Plan, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
 import { MAX_DATA_HOSTS } from '../ledger/apps/data.ts'
-import { isGone } from '../ledger/apps/history.ts'
-import type { App, DataHost, DataRecord, HistoryEntry, PlanLookup } from '../ledger/state/value.ts'
+import { completed, isGone, lastCompleted } from '../ledger/apps/history.ts'
+import type { App, DataHost, DataRecord, PlanLookup } from '../ledger/state/value.ts'
 
 /**
  * What a host has on disk for an app. `restored`: files that the app did not write under this node, so an operator has
@@ -25,7 +25,6 @@ export interface PlacedHosts {
   stateOf(node: NodeId): 'present' | 'failed' | 'gone'
 }
 
-const completed = (app: App): HistoryEntry[] => app.history.filter(past => (past.end ?? app).phase === 'done')
 const mayMove = (plan: Plan | undefined): boolean => plan?.placement !== undefined || plan?.allowDataLoss === true
 
 /**
@@ -38,8 +37,7 @@ export function dataRecordOf(
   reports: readonly DataReport[],
   { isPlaced, stateOf }: PlacedHosts,
 ): DataRecord {
-  const done = completed(app)
-  const since = done.filter(({ generation }) => generation > (app.data?.generation ?? 0))
+  const since = completed(app).filter(({ generation }) => generation > (app.data?.generation ?? 0))
   const isPurged = since.some(({ version }) => version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`))
   const move = since.map(({ plan }) => plans(plan)?.body).findLast(mayMove)
   // The data of a host that a plan or a failover has taken the app from is outdated. A change of tags alone is no move,
@@ -53,11 +51,17 @@ export function dataRecordOf(
     if (data === null) hosts.delete(node)
     else if (hosts.has(node) || isPlaced(node)) hosts.set(node, { node, name, ...(data.hidden && { hidden: true }) })
   }
-  const all = [...hosts.values()]
   return {
-    generation: app.data === undefined || isPurged || move ? (done.at(-1)?.generation ?? 0) : app.data.generation,
-    hosts: all.filter(({ node }) => all.length <= MAX_DATA_HOSTS || stateOf(node) !== 'gone').slice(0, MAX_DATA_HOSTS),
+    generation: app.data === undefined || isPurged || move ? lastCompleted(app) : app.data.generation,
+    hosts: withinLimit([...hosts.values()], stateOf),
   }
+}
+
+/** Drops no more hosts than the limit requires, since one that is gone may return: the newest of those, then others. */
+function withinLimit(hosts: readonly DataHost[], stateOf: PlacedHosts['stateOf']): DataHost[] {
+  const excess = hosts.length - MAX_DATA_HOSTS
+  const dropped = excess > 0 ? hosts.filter(({ node }) => stateOf(node) === 'gone').slice(-excess) : []
+  return hosts.filter(host => !dropped.includes(host)).slice(0, MAX_DATA_HOSTS)
 }
 
 const oldestFirst = (a: DataReport, b: DataReport): number =>

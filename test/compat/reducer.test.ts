@@ -5,6 +5,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { PHASES, type Plan, seededRandom } from '../../protocol/index.ts'
 import * as current from '../../rollout/index.ts'
 import { apply, genesis, isRefusal, type LedgerAction, type LedgerValue, type Refusal } from '../../rollout/index.ts'
+import { lastCompleted } from '../../rollout/ledger/apps/history.ts'
 import type { SingleRolloutValue } from '../../rollout/ledger/single-rollout/value.ts'
 import { knownPlans, later, NODES } from '../rollout/ledger/fixtures.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, type OldRelease, V0_2, V0_3 } from './old-build.ts'
@@ -74,8 +75,9 @@ test('random actions on an old-format ledger give the same results as in fleetd 
 /** Adds the record of each app's data, which 0.3 does not know and must carry along. */
 function withDataRecorded(value: Extract<LedgerValue, { format: 3 }>): typeof value {
   const to = { generation: value.generation, hosts: [{ node: NODES[0]!, name: 'db1' }] }
-  return value.apps.reduce((before, { layer: app, data: from = null }) => {
-    const after = apply(before, { type: 'record-data', app, from, to }, knownPlans)
+  return value.apps.reduce((before, app) => {
+    const update = { app: app.layer, completed: lastCompleted(app), from: app.data ?? null, to }
+    const after = apply(before, { type: 'record-data', ...update }, knownPlans)
     return isRefusal(after) ? before : (after as typeof value)
   }, value)
 }

@@ -24,6 +24,13 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   if (SWEEP) expect(never, 'the events that never happened').toEqual([])
 }, 300_000)
 
+test.each([
+  ['the list of hosts with data is full', 5_140],
+  ['an update of that list arrives after the next rollout', 9_803],
+])('D1 holds if %s', (_, seed) => {
+  expect(runSchedule(seed, { data: true }).violations).toEqual([])
+})
+
 test.each([3, 5, 7])(
   'all ledger invariants hold with %i voters',
   voters => {

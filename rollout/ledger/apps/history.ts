@@ -14,6 +14,12 @@ export function endOf(app: App): NonNullable<HistoryEntry['end']> {
   return { phase: app.phase, reason, ...countSettled(app), at: app.progressAt }
 }
 
+/** Returns the generations that have completed, oldest first. */
+export const completed = (app: App): HistoryEntry[] => app.history.filter(past => (past.end ?? app).phase === 'done')
+
+/** Returns the last generation that has completed, or 0. */
+export const lastCompleted = (app: App): number => completed(app).at(-1)?.generation ?? 0
+
 /** Moves the current rollout into the history, where operator orders can no longer change it. */
 export const archived = <T extends App>(app: T): T => ({
   ...app,

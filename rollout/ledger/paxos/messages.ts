@@ -149,6 +149,7 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('record-data'),
     app: label,
+    completed: count,
     from: dataRecord.nullable(),
     to: dataRecord,
     pins: placed.placement.unwrap().optional(),

@@ -184,12 +184,14 @@ export type LedgerAction =
       readonly to: readonly NodeId[]
     }
   /**
-   * Proposed by voters to record where an app's data is. Refused unless `from` is still current. `pins` is the app's
-   * current placement, if its failover is to be turned off.
+   * Proposed by voters to record where an app's data is. Refused unless `from` is still current, and `completed` is
+   * still the app's last completed generation. `pins` is the app's current placement, if its failover is to be turned
+   * off.
    */
   | {
       readonly type: 'record-data'
       readonly app: string
+      readonly completed: number
       readonly from: DataRecord | null
       readonly to: DataRecord
       readonly pins?: Placement | undefined

@@ -3,6 +3,7 @@ import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
 import { type NodeId, type Placement, RUNS_RELEASES } from '../../../../protocol/index.ts'
 import { dataUpdate } from '../../../../rollout/duties/record-data.ts'
 import { installRefusal, reassignment } from '../../../../rollout/index.ts'
+import { dataRecordOf } from '../../../../rollout/placement/data.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
 import { type Group, group } from '../../../rollout/ledger/group.ts'
 
@@ -103,6 +104,33 @@ describe("the ledger's record of an app's data", () => {
     const late = dataUpdate(viewOf(ledger, { [b]: withData() }), ledger.app())!
     record(ledger, { [a]: withData() })
     expect(ledger.attempt(late)).toMatchObject({ refused: 'stale' })
+  })
+
+  test('refuses an update that was prepared before a rollout completed', () => {
+    const ledger = group().roll('v1', on(a, b))
+    record(ledger, { [a]: withData(), [b]: withData() })
+    const late = dataUpdate(viewOf(ledger.roll('v1', on(a))), ledger.app())!
+    ledger.roll('v1', on(b))
+    expect(ledger.attempt(late)).toMatchObject({ refused: 'stale' })
+    expect(record(ledger, {})).toEqual([b])
+  })
+
+  test.each([
+    ['the newest host that is gone', [1, 3, 5], 9, [0, 1, 2, 3, 4, 6, 7, 8]],
+    ['hosts that are gone before the newest hosts', [1], 11, [0, 2, 3, 4, 5, 6, 7, 8]],
+    ['nothing while it has room', [1, 3, 5], 8, [0, 1, 2, 3, 4, 5, 6, 7]],
+  ])('when full, gives up %s', (_, gone, count, kept) => {
+    const hosts = Array.from({ length: count }, (_, at) => ({ node: `${at}` as NodeId, name: `n${at}` }))
+    const app = {
+      ...group()
+        .roll('v1', { roster: [a] })
+        .app(),
+      data: { generation: 1, hosts: hosts.slice(0, 8) },
+    }
+    const reports = hosts.slice(8).map((host, since) => ({ ...host, data: { since } }))
+    const stateOf = (node: NodeId) => (gone.includes(Number(node)) ? 'gone' : 'present')
+    const recorded = dataRecordOf(app, knownPlans, reports, { isPlaced: () => true, stateOf })
+    expect(recorded.hosts.map(({ node }) => Number(node))).toEqual(kept)
   })
 
   test.each([
