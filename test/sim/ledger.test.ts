@@ -27,6 +27,8 @@ test('all ledger invariants hold under random faults, churn, operator commands a
 test.each([
   ['the list of hosts with data is full', 5_140],
   ['an update of that list arrives after the next rollout', 9_803],
+  ['a host gets an app back before the voters have recorded its move', 11_350],
+  ['a host gets an app back before it has stopped it', 16_317],
 ])('D1 holds if %s', (_, seed) => {
   expect(runSchedule(seed, { data: true }).violations).toEqual([])
 })

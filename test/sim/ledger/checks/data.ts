@@ -21,6 +21,12 @@ const isMember = ({ gone, member, node }: Host, value: LedgerValue): boolean =>
 const seemsUp = ({ now }: World, { alive, member }: Host): boolean =>
   member.state !== 'left' && member.group === 'web' && (alive || now - member.since < 300)
 
+const hasData = ({ layers }: Host, app: string): boolean =>
+  layers.some(({ name, dataSince }) => name === app && dataSince !== undefined)
+
+const runsWithData = (host: Host, app: string): boolean =>
+  hasData(host, app) && host.layers.some(({ name, current }) => name === app && current !== null)
+
 export function createDataCheck(world: () => World): DataCheck {
   /** Ordered as the ledger first listed them. */
   let copies: Copy[] = []
@@ -32,6 +38,11 @@ export function createDataCheck(world: () => World): DataCheck {
       .sort((a, b) => a.recordedIn! - b.recordedIn! || rankOf(value, a) - rankOf(value, b))
   const rankOf = (value: LedgerValue, { app, host }: Copy): number =>
     appOf(value, app)?.data?.hosts.findIndex(({ node }) => node === host.node) ?? 0
+  /** The hosts that the ledger lists, in its order, and that really have data. */
+  const listedIn = (value: LedgerValue, app: string): Host[] =>
+    (appOf(value, app)?.data?.hosts ?? [])
+      .map(({ node }) => world().hosts.get(node)!)
+      .filter(host => hasData(host, app))
   const found = (text: string): void => void world().watch.violations.push(`D1: ${text}`)
 
   function runs(host: Host, { name: app }: Layer): void {
@@ -76,19 +87,24 @@ export function createDataCheck(world: () => World): DataCheck {
         if (layer.dataSince === undefined) found(`${layer.name} starts on a host that has lost its data`)
         return
       }
-      // A host decides by the value that it has heard, which may list data that has been given up since.
-      const hasData = (other: Host): boolean =>
-        other.layers.some(({ name, dataSince }) => name === layer.name && dataSince !== undefined)
-      const listed = (app?.data?.hosts ?? []).map(({ node }) => world().hosts.get(node)!).filter(hasData)
-      const holders = [...listed, ...copies.filter(copy => copy.app === layer.name).map(copy => copy.host)]
+      const holders = [
+        // A host decides by the value that it has heard, which may list data that has been given up since.
+        ...listedIn(value, layer.name),
+        ...copies.filter(copy => copy.app === layer.name).map(copy => copy.host),
+        // A host that got the app back before it had stopped it.
+        ...world().all.filter(other => runsWithData(other, layer.name)),
+      ]
       const isBeside = holders.some(other => includes(placed, other) && seemsUp(world(), other))
       if (!isBeside) found(`${layer.name} starts on ${layer.dataSince === undefined ? 'empty' : 'outdated'} data`)
     },
     drafted(app, after, changesPlacement) {
       const value = world().watch.newest()
       const oldest = knownIn(value, app).find(({ host }) => isMember(host, value) && host.alive)
-      const isFirst = oldest !== undefined && oldest === knownIn(value, app)[0]
-      if (changesPlacement && after.placement?.failover === null && isFirst && !includes(after as App, oldest.host))
+      if (!changesPlacement || after.placement?.failover !== null) return
+      if (oldest === undefined || oldest !== knownIn(value, app)[0] || includes(after as App, oldest.host)) return
+      // A host that got the app back before the voters had recorded the move keeps its rank.
+      const [first] = listedIn(value, app).filter(host => host === oldest.host || includes(appOf(value, app)!, host))
+      if (first === undefined || !includes(after as App, first))
         found(`a plan takes ${app} from the host with its oldest data, and does not allow that`)
     },
     unsettled(app) {
@@ -96,10 +112,8 @@ export function createDataCheck(world: () => World): DataCheck {
       const { data, target, assignment } = appOf(value, app) ?? {}
       if (data?.hosts.some(({ node }) => assignment?.includes(node) === false))
         return `D1: the ledger still lists outdated data of ${app}`
-      const hasData = ({ layers }: Host): boolean =>
-        layers.some(({ name, current, dataSince }) => name === app && current !== null && dataSince !== undefined)
       const unlisted = world().all.find(
-        host => isMember(host, value) && hasData(host) && !data?.hosts.some(({ node }) => node === host.node),
+        host => isMember(host, value) && runsWithData(host, app) && !data?.hosts.some(({ node }) => node === host.node),
       )
       if (target == null || unlisted === undefined || data?.hosts.length === 8) return undefined
       return `D1: the ledger does not list a host with data of ${app}`
