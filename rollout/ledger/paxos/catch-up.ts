@@ -51,16 +51,23 @@ export function catchUp({ self, state, hasForgotten, answers, witnessed, hasWait
     if (hasForgotten || isBehind) return { type: 'abstain', reason: lossText(hasForgotten, voters.length === 1) }
     if (!hasWaited) return { type: 'wait' }
   }
-  // Adopt the other voters' newest value and highest promised ballot. This is the same as receiving delayed Paxos
-  // accept and prepare messages, so it is safe even if no state was lost.
-  const accepts =
-    compareBallots(newest.ballot, state.accepted) > 0 && compareBallots(newest.ballot, state.promised) >= 0
+  // Adopt the other voters' newest value and highest promised ballot. This is safe even if no state was lost.
+  const ballot = asProposed(newest.ballot)
+  const accepts = compareBallots(ballot, state.accepted) > 0 && compareBallots(ballot, state.promised) >= 0
   const promised = states.map(reply => reply.promised ?? reply.ballot).reduce(higher, state.promised)
   if (!accepts && promised === state.promised) return { type: 'vote', state }
   const plan = newest.value.plan === state.plan?.id ? state.plan : null
-  const accepted = accepts ? { accepted: newest.ballot, value: newest.value, plan } : {}
+  const accepted = accepts ? { accepted: asAdopted(ballot, voters.indexOf(self)), value: newest.value, plan } : {}
   return { type: 'vote', state: { ...state, promised, ...accepted } }
 }
+
+/**
+ * Returns a ballot of the voter's own that sorts directly above `ballot`. A prepare then finds the adopted value, but a
+ * read does not count it as a vote, which would be wrong if the voter has forgotten a promise to refuse that ballot.
+ */
+const asAdopted = ({ round, node }: Ballot, voterIndex: number): Ballot => ({ round, node: `${node}+${voterIndex}` })
+
+const asProposed = ({ round, node }: Ballot): Ballot => ({ round, node: node.split('+')[0]! })
 
 const higher = (a: Ballot, b: Ballot): Ballot => (compareBallots(b, a) > 0 ? b : a)
 
