@@ -33,6 +33,14 @@ test.each([
   expect(runSchedule(seed, { data: true }).violations).toEqual([])
 })
 
+test.each([
+  ['a restored voter adopts a value that it had promised to refuse', 8_046],
+  ['the rogue takes its turn in a rollback that has stalled', 2_024],
+  ['the rogue drains itself during a rollout', 10_334],
+])('the invariants hold if %s', (_, seed) => {
+  expect(runSchedule(seed, { rogue: true }).violations).toEqual([])
+})
+
 test.each([3, 5, 7])(
   'all ledger invariants hold with %i voters',
   voters => {
@@ -108,7 +116,7 @@ const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
   ['anybody-releases', "S2: the rogue changed another host's permit", 6],
   ['anybody-releases', 'I1: ', 6],
   ['orders-unchecked', 'S2: ', 9],
-  ['orders-reusable', 'S2: an order to pause took effect twice', 72],
+  ['orders-reusable', 'S2: an order to pause took effect twice', 34],
   ['roster-ids-unchecked', 'S2: the rogue acted for a host that is alive', 9],
   ['announcements-trusted', 'S2: a host cached', 1],
   ['lone-claim-believed', 'S2: a host believes in voters', 2],

@@ -42,7 +42,9 @@ export function createStageCheck(world: () => World): StageCheck {
       found(`a soak ended early: ${stage} had ${now - soak.since} of ${soakMs} ms`)
     // A rollback clears the results, so they no longer show whether the stage was complete.
     if (!isForward(rollout) && rollout.phase !== 'done') return
-    if (!schedule.drains && pending.some(index => index < end)) found(`${stage} was left before its hosts were updated`)
+    // A rollout skips drained hosts, and the rogue may drain itself in any schedule.
+    const isAwaited = (index: number): boolean => index < end && plan.roster[index] !== world().rogue?.node
+    if (!schedule.drains && pending.some(isAwaited)) found(`${stage} was left before its hosts were updated`)
     const isNeeded = soakMs > 0 && (end === plan.roster.length || pending.some(index => index >= end))
     if (soak === undefined && isNeeded) found(`a soak was left out: ${stage}`)
   }

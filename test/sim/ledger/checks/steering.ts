@@ -1,7 +1,7 @@
 import type { NodeId, Order, Statement } from '../../../../protocol/index.ts'
 import { apply, type LedgerAction, type LedgerValue } from '../../../../rollout/index.ts'
 import type { SteeringCheck, World } from '../types.ts'
-import { hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
+import { appOf, hasApps, isSet, type Rollout, rolloutOf, rolloutsOf } from './read.ts'
 
 // Checks each ledger change against the simulator's ground truth. To stay independent of the code under test, these
 // checks call it only to split batches of actions.
@@ -94,8 +94,9 @@ export function createSteeringCheck(world: () => World): SteeringCheck {
           .body.roster.filter((_, index) => hasChanged(index)),
       )
       // Like any host, the compromised member may end a stage by finishing its own update, or pause or reverse the
-      // rollout by failing that update.
-      const stops = after.phase !== before.phase && ['paused', 'reversing', 'aborted'].includes(after.phase)
+      // rollout by failing that update. By taking its turn, it also resumes a rollout that has stalled.
+      const resumes = appOf(from, before.layer)?.reason.code === 'stalled' && after.phase === before.resumeTo
+      const stops = after.phase !== before.phase && !resumes && ['paused', 'reversing', 'aborted'].includes(after.phase)
       if (stops && (after.phase === 'aborted' || !differ(before.failed, after.failed))) return 'stopped the rollout'
     }
     if ([...touched, ...seatsOf(to)].some(other => !own.includes(other))) return 'acted for a host that is alive'
