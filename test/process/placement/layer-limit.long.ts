@@ -26,7 +26,10 @@ test('a host with the maximum number of layers installs another app only after o
     await expect
       .poll(async () => (await hosts[1].ctl('rollout', 'explain', 'n1')).stdout, SOON)
       .toMatch(new RegExp(`unpack ${name}:.*maximum of 16 layers`))
-    expect((await appView(hosts[1], name)).hosts.find(host => host.name === 'n1')?.problem).toContain('maximum of 16')
+    // The view of an app takes its hosts from the member list, which gets a new tag a moment later than the layer does.
+    await expect
+      .poll(async () => (await appView(hosts[1], name)).hosts.find(host => host.name === 'n1')?.problem, SOON)
+      .toContain('maximum of 16')
     expect(await app.answering()).toEqual([0])
     await hosts[1].json('tags', '--delete', other)
     await expect.poll(app.answering, SOON).toEqual([0, 1])
