@@ -15,9 +15,9 @@ import {
   type AppState,
   appState,
   appsOf,
+  completed,
   dataOf,
   dataProblemOf,
-  type HistoryEntry,
   hostCauseOf,
   hostsAtLayerLimit,
   isAsInstalled,
@@ -134,15 +134,12 @@ async function shortageOf(app: AppState, { value, members, memory, now }: GroupS
  */
 function earlierOf(app: AppState, { value: whole, plan }: GroupState, hosts: readonly Observed[]): AppView['earlier'] {
   const target = app.target?.image
-  const own = app.history
-  const isDone = (past: HistoryEntry): boolean => (past.end ?? app).phase === 'done'
-  // A plan's `lineage` needs no `isDone` filter. It lists only completed rollouts, and a rollout's outcome cannot
-  // change once the next one has started.
-  const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
+  // A plan's `lineage` lists only completed rollouts, and an outcome cannot change once the next rollout has started.
+  const earlier = [...app.history.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...completed(app)]
     .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)
   const hasForgotten = appsOf(whole).flatMap(({ history }) => history).length < whole.generation
-  if (completed.length > 0 || !hasForgotten) return [...new Map(completed.toReversed()).values()]
+  if (earlier.length > 0 || !hasForgotten) return [...new Map(earlier.toReversed()).values()]
   const previous = hosts.find(({ layer, report }) => layer?.digest === target && report?.previous)?.report?.previous
   const isUsable = previous != null && previous.digest !== target && !isDenied(app, previous.digest)
   return isUsable && !isUndeployment(previous.version) ? [previous] : []

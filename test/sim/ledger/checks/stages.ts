@@ -31,7 +31,7 @@ export function createStageCheck(world: () => World): StageCheck {
   const found = (text: string): void => void world().watch.violations.push(`I13: ${text}`)
 
   function checkPassed(rollout: Rollout, plan: Plan, wave: number): void {
-    const { now, schedule, tally } = world()
+    const { now, schedule, tally, watch } = world()
     const end = endsOf(plan)[wave]!
     const pending = [...plan.roster.keys()].filter(index => isPending(rollout, index))
     const soakMs = soakMsOf(plan, wave)
@@ -43,7 +43,8 @@ export function createStageCheck(world: () => World): StageCheck {
     // A rollback clears the results, so they no longer show whether the stage was complete.
     if (!isForward(rollout) && rollout.phase !== 'done') return
     // A rollout skips drained hosts, and the rogue may drain itself in any schedule.
-    const isAwaited = (index: number): boolean => index < end && plan.roster[index] !== world().rogue?.node
+    const drained = watch.newest().permits.flatMap(({ kind, node }) => (kind === 'drain' ? [node] : []))
+    const isAwaited = (index: number): boolean => index < end && !drained.includes(plan.roster[index]!)
     if (!schedule.drains && pending.some(isAwaited)) found(`${stage} was left before its hosts were updated`)
     const isNeeded = soakMs > 0 && (end === plan.roster.length || pending.some(index => index >= end))
     if (soak === undefined && isNeeded) found(`a soak was left out: ${stage}`)
