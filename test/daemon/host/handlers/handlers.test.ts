@@ -167,7 +167,10 @@ describe('slow handlers', () => {
     await eventually('two to run', () => linesOf('begun').length === 2)
     expect(handlers.stats().running).toBe(2)
     writeFileSync(join(dir, 'go'), '')
-    await until('begun', ['a', 'b', 'c', 'd'])
+    await eventually('all four to run', () => linesOf('begun').length >= 4)
+    // The two scripts of each pair run at the same time, so either may write first.
+    const begun = linesOf('begun')
+    expect([begun.slice(0, 2).sort().join(''), begun.slice(2).sort().join('')]).toEqual(['ab', 'cd'])
   })
 })
 
