@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { createReadStream, createWriteStream } from 'node:fs'
-import { mkdtemp, readFile, rename, rm } from 'node:fs/promises'
+import { createReadStream, createWriteStream, openSync, renameSync } from 'node:fs'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
@@ -17,12 +17,15 @@ export interface BlobStore {
   pathOf(blob: ContentBlob): string
   /** Parses a blob as JSON. `what` describes the blob in error messages. */
   json(blob: ContentBlob, what: string): Promise<unknown>
+  /** Cancels the running writes, and removes the files. */
   close(): Promise<void>
 }
 
-export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
+export async function createBlobStore(interrupted: AbortSignal): Promise<BlobStore> {
   const directory = await mkdtemp(join(tmpdir(), 'fleetctl-image-'))
   const blobs = new Map<string, ContentBlob>()
+  const closed = new AbortController()
+  const signal = AbortSignal.any([interrupted, closed.signal])
   let files = 0
   return {
     async add(bytes, maxBytes = Number.POSITIVE_INFINITY) {
@@ -41,13 +44,18 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
           yield piece
         }
       }
-      await pipeline(measured(), createWriteStream(partial), { signal }).catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== 'ENOSPC') throw error
+      // Files are created and renamed synchronously, so that none appears while `close` removes the directory.
+      try {
+        signal.throwIfAborted()
+        await pipeline(measured(), createWriteStream(partial, { fd: openSync(partial, 'w') }), { signal })
+        signal.throwIfAborted()
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
         throw new FleetError('no-space', `${tmpdir()} is full; free some space, or set TMPDIR`)
-      })
+      }
       const digest = hash.digest('hex') as Digest
       const path = join(directory, digest)
-      await rename(partial, path)
+      renameSync(partial, path)
       const blob = { digest, size, bytes: () => createReadStream(path) }
       blobs.set(`sha256:${digest}`, blob)
       return blob
@@ -61,6 +69,9 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
       if (json === undefined) throw new FleetError('corrupt', `${what} is not JSON`)
       return json
     },
-    close: () => rm(directory, { recursive: true, force: true }),
+    close() {
+      closed.abort()
+      return rm(directory, { recursive: true, force: true })
+    },
   }
 }
