@@ -9,6 +9,12 @@ import { addressedTo, cacheKeyOf, failure, hasAnswers, hasQuestion, type Query, 
 const FRESH_MS = 100
 /** How long to wait for the daemon's answer when a cached response exists (`known`) and when none does (`unknown`). */
 const PATIENCE_MS = { known: 500, unknown: 4_000 }
+/**
+ * A name that was looked up within `BUSY_MS` probably belongs to a proxy, whose requests pile up while it waits. It gets
+ * the cached response after `BUSY_PATIENCE_MS`, and the daemon's answer serves the next query.
+ */
+const BUSY_MS = 1_000
+const BUSY_PATIENCE_MS = 40
 const RETRY_MS = 100
 const MAX_RESPONSES = 2_000
 const MAX_CONNECTIONS = 4
@@ -28,13 +34,20 @@ export class FleetNames {
     if (query.packet.byteLength > MAX_QUERY_BYTES) return failure(query, RCODE.refused)
     const key = cacheKeyOf(query)
     const last = this.responses.get(key)
-    if (last !== undefined && performance.now() - last.at < FRESH_MS) return addressedTo(query, last.response)
-    const response = await (last === undefined ? this.first(query) : this.refresh(query, last.response))
-    if (response === undefined) return failure(query, RCODE.failed)
+    const age = performance.now() - (last?.at ?? Number.NEGATIVE_INFINITY)
+    if (age < FRESH_MS) return addressedTo(query, last!.response)
+    const asked = (last === undefined ? this.first(query) : this.refresh(query)).then(
+      each => each && this.keep(key, each),
+    )
+    const answer = await (age < BUSY_MS ? Promise.race([asked, sleep(BUSY_PATIENCE_MS)]) : asked)
+    const response = answer ?? (last && this.keep(key, (this.responses.get(key) ?? last).response))
+    return response === undefined ? failure(query, RCODE.failed) : addressedTo(query, response)
+  }
+
+  private keep(key: string, response: Buffer): Buffer {
     // Do not cache the error for a malformed query, because valid queries may have the same cache key.
-    if (!hasQuestion(response)) return addressedTo(query, response)
-    setRecent(this.responses, key, { at: performance.now(), response }, MAX_RESPONSES)
-    return addressedTo(query, response)
+    if (hasQuestion(response)) setRecent(this.responses, key, { at: performance.now(), response }, MAX_RESPONSES)
+    return response
   }
 
   /** Sends an uncached query to the daemon, retrying for a while in case the daemon is restarting. */
@@ -46,11 +59,12 @@ export class FleetNames {
     return undefined
   }
 
-  private async refresh(query: Query, last: Buffer): Promise<Buffer> {
+  /** Returns undefined if the cached response is the better one. */
+  private async refresh(query: Query): Promise<Buffer | undefined> {
     const result = await this.ask(query, AbortSignal.timeout(PATIENCE_MS.known)).catch(() => undefined)
-    if (result === undefined) return last
+    if (result === undefined) return undefined
     const response = bytesOf(result)
-    return result.starting && !hasAnswers(response) ? last : response
+    return result.starting && !hasAnswers(response) ? undefined : response
   }
 }
 

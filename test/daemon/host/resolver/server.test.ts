@@ -4,7 +4,7 @@ import { connect } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { decode, encode } from 'dns-packet'
 import fc from 'fast-check'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { ownClients } from '../../../../daemon/host/resolver/clients.ts'
 import { FleetNames } from '../../../../daemon/host/resolver/fleet-names.ts'
 import { failure, framed, parseQuery, type Query, RCODE } from '../../../../daemon/host/resolver/messages.ts'
@@ -113,6 +113,26 @@ test('serves cached answers while the daemon is down or starting', async () => {
   expect(await whenDaemonIs(undefined)).toEqual(['192.0.2.1'])
   expect(await whenDaemonIs({ addresses: [], starting: true })).toEqual(['192.0.2.1'])
   expect(await whenDaemonIs({ addresses: [], starting: false })).toEqual([])
+})
+
+test('a name in steady use does not wait for a slow daemon, whose late answer serves the next query', async () => {
+  let [address, asked, answer] = ['192.0.2.1', 0, Promise.resolve()]
+  const names = new FleetNames(async query => {
+    asked += 1
+    await answer
+    return { response: responseTo(query, address).toString('base64url'), starting: false }
+  })
+  const lookUp = async () => read(await names.answer(parseQuery(queryFor('db.service.fleet'), 'udp')!)).data
+  vi.useFakeTimers({ toFake: ['performance'] })
+  await lookUp()
+  let release = (): void => undefined
+  answer = new Promise(resolve => (release = resolve))
+  address = '192.0.2.2'
+  vi.advanceTimersByTime(250)
+  expect(await lookUp()).toEqual(['192.0.2.1'])
+  release()
+  await expect.poll(lookUp, SOON).toEqual(['192.0.2.2'])
+  expect(asked).toBe(2)
 })
 
 test("the DNS cache ignores a query's letter case and EDNS cookie, and does not store FORMERR replies", async () => {
