@@ -1,21 +1,11 @@
 export { span } from '../../protocol/input/duration.ts'
+export { size } from '../../protocol/input/size.ts'
 
 /**
  * Makes untrusted text safe to print. Text from another node, such as a failure reason, could contain escape sequences
  * or bidirectional overrides that the terminal would act on.
  */
 export const plain = (text: string): string => text.replaceAll(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, ' ')
-
-export function size(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
-  let value = bytes
-  let unit = 0
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024
-    unit += 1
-  }
-  return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
-}
 
 export const short = (digest: string): string => digest.slice(0, 12)
 

@@ -45,7 +45,7 @@ export const checkFields = {
    */
   tcp: z
     .string()
-    .overwrite(text => text.replace(/^:?(?=\d+$)/, '127.0.0.1:'))
+    .overwrite(text => text.replace(/^:?(?=(\d+|\$\{FLEET_PORT\})$)/, '127.0.0.1:'))
     .refine(isHostAndPort, 'expected HOST:PORT')
     .optional(),
   /** A shell command, run in the slot. Passes on exit 0. */

@@ -84,7 +84,7 @@ export function variantOf(schema: unknown, value: unknown): unknown {
   }
   if (!(at instanceof z.ZodUnion)) return at
   const isNumber = value instanceof Literal && typeof value.value === 'number'
-  const scalars = isNumber ? [z.ZodNumber, z.ZodString] : [z.ZodString]
+  const scalars = isNumber ? [z.ZodNumber, z.ZodString] : [z.ZodString, z.ZodNumber]
   const kinds = Array.isArray(value) ? [z.ZodArray] : isRecord(value) ? [z.ZodObject] : scalars
   return kinds.flatMap(kind => at.options.map(unwrapped).filter(option => option instanceof kind))[0]
 }

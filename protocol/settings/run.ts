@@ -5,6 +5,7 @@ import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
 import { jobFields } from './jobs.ts'
+import { releasePort, rolloutOrder } from './own-port.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
 import { parseTemplate } from './templates.ts'
@@ -107,8 +108,12 @@ export const runSchema = z.strictObject({
    * release.
    */
   envTemplates: z.record(variableName, template).optional(),
+  /** Set by `deploy` if the settings name FLEET_PORT, so that a fleetd that predates the variable refuses the release. */
+  usesFleetPort: z.literal(true).optional(),
+  /** The deploy file's `rollout.order`. It is part of the release, so that restarts and rollbacks follow it too. */
+  order: rolloutOrder.optional(),
   services: z
-    .record(serviceName, z.strictObject(serviceFields))
+    .record(serviceName, z.strictObject({ ...serviceFields, port: releasePort }))
     .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)
     .default({}),
   ...jobFields,

@@ -3,7 +3,7 @@ const REFERENCE = /\$\{(FLEET_[A-Z0-9_]+)\}/g
 
 const TAG_PREFIX = 'FLEET_TAG_'
 
-/** The variables that every host defines for its programs. Each host also defines one variable per tag. */
+/** The variables that hosts define for their programs. Each host also defines one variable per tag. */
 export const HOST_VARIABLES = [
   'FLEET_NODE',
   'FLEET_NODE_NAME',
@@ -15,6 +15,7 @@ export const HOST_VARIABLES = [
   'FLEET_IMAGE',
   'FLEET_IMAGE_CURRENT',
   'FLEET_SLOT',
+  'FLEET_PORT',
 ] as const
 
 /** The variable that holds a tag: `http-port` becomes `FLEET_TAG_HTTP_PORT`. */

@@ -3,6 +3,7 @@ export { type Desired, desiredImage, isLeftOut, type StayCause } from './desired
 export { createReplacement, type Replacement, type ReplacementInit } from './machine.ts'
 export { PERMIT_READ_VALID_MS } from './permit.ts'
 export { AGENT, APP, IN_PLACE } from './strategies/in-place.ts'
+export { type OverlapPhase, START_FIRST, servingInstance } from './strategies/start-first.ts'
 export type { ReplacementStrategy } from './strategies/strategy.ts'
 export { SURGE } from './strategies/surge.ts'
 export { systemHealth, systemStrategy } from './strategies/system.ts'

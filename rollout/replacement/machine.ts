@@ -3,6 +3,7 @@ import { LedgerCache } from './ledger-cache.ts'
 import { PermitHolder } from './permit.ts'
 import { backoff, NO_CONDITIONS, type ReplacementState, type Stage } from './state.ts'
 import { IN_PLACE } from './strategies/in-place.ts'
+import { START_FIRST } from './strategies/start-first.ts'
 import type { ReplacementStrategy } from './strategies/strategy.ts'
 import { awaitsVoters, moveTo, needsNoPermit, rowOf, type StageInput } from './transitions.ts'
 import type { Input, Intent, Reinstall, ReplacementEffect, ReplacementInput } from './types.ts'
@@ -13,6 +14,10 @@ export interface ReplacementInit {
   readonly layer: string
   /** The default is `IN_PLACE`. */
   readonly strategy?: ReplacementStrategy
+  /** The strategy for an update that starts first. The default is `START_FIRST`. */
+  readonly startFirst?: ReplacementStrategy
+  /** See `LayerFacts`. */
+  readonly promotedUnder?: number | undefined
   /** The image in the current slot at startup. */
   readonly current: Digest | null
   /** The write-ahead record of an unfinished replacement, if one was on disk at startup. */
@@ -54,12 +59,16 @@ interface ReplacementView {
  * the input to the current stage's row in transitions.ts.
  */
 export function createReplacement(init: ReplacementInit): Replacement {
-  const { node, intent, strategy = IN_PLACE } = init
+  const { node, intent, strategy = IN_PLACE, startFirst = START_FIRST } = init
   const effects: ReplacementEffect[] = []
+  const permit = new PermitHolder(node, intent, effects)
   const m: ReplacementState = {
     node,
-    strategy,
-    permit: new PermitHolder(node, intent, effects),
+    get strategy() {
+      return permit.update?.startsFirst === true ? startFirst : strategy
+    },
+    permit,
+    promotedUnder: init.promotedUnder,
     ledger: new LedgerCache(node, init.layer),
     random: init.random,
     dateOf: init.dateOf ?? (now => now),
@@ -82,7 +91,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     announced: null,
   }
   // An image that was started before the restart must be verified or rolled back even if no ledger value arrives.
-  if (intent?.act === 'replace' && strategy.progress(m, intent) !== undefined) m.again = m.now
+  if (intent?.act === 'replace' && m.strategy.progress(m, intent) !== undefined) m.again = m.now
   return {
     step(now, input) {
       m.now = now

@@ -53,6 +53,11 @@ export class PermitHolder {
     return this.intent?.token ?? null
   }
 
+  /** The update that the permit is held for, until its release begins. */
+  get update(): ReplaceIntent | undefined {
+    return this.intent?.act === 'replace' ? this.intent : undefined
+  }
+
   ask({ converges, failing }: ReplacementTarget): void {
     this.isAsking = true
     this.effects.push({ type: 'ask-permit', converges, failing })

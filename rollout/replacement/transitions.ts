@@ -345,7 +345,8 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
   committing: {
     enter: m => void m.effects.push({ type: 'commit' }),
     committed: finish,
-    'commit-failed': (m, _, { reason }) => retryLater(m, 'verifying', `${m.strategy.wording.commitFailed}: ${reason}`),
+    'commit-failed': (m, { intent }, { reason, isUnhealthy }) =>
+      isUnhealthy ? verify(m, intent) : retryLater(m, 'verifying', `${m.strategy.wording.commitFailed}: ${reason}`),
     leaving: leave,
   },
 
@@ -712,6 +713,8 @@ function carryOn(m: ReplacementState, intent: ReplaceIntent, progress: Progress)
       return { at: 'flipping', intent, before: m.health, actBy: null, halfDoneAt: m.now }
     case 'switched':
       return verify(m, intent)
+    case 'committing':
+      return { at: 'committing', intent }
     case 'committed':
       return succeed(m, intent)
     case 'failed':

@@ -45,6 +45,8 @@ export interface ReplaceIntent {
   readonly oneWay?: true
   /** Only the run settings change, and `to` is the current image. A rollback restores the old settings. */
   readonly reconfigures?: true
+  /** The new instance starts beside the old one (see strategies/start-first.ts). */
+  readonly startsFirst?: true
   /** The host's condition before the update. Set only for a system layer. */
   readonly before?: HostCondition
 }
@@ -90,11 +92,13 @@ export interface Attempts {
   readonly failure: string | null
 }
 
-/** The parts of an image's manifest that constrain a replacement. */
+/** The parts of an image's manifest that shape a replacement. */
 export interface Conditions {
   /** The images that the host's other layers must run before this image is activated. */
   readonly requires: Readonly<Record<string, Digest>>
   readonly reversible: boolean
+  /** The release asks to start before the running one stops, and this host can run both. */
+  readonly startsFirst?: boolean
 }
 
 /**
@@ -217,7 +221,8 @@ export type ReplacementInput =
   | { readonly type: 'undrain-failed'; readonly reason: string; readonly isFinal?: boolean }
   /** The result of a quorum read that started no earlier than `asked`. `value` is null without a quorum. */
   | { readonly type: 'reread'; readonly asked: Millis; readonly value: LedgerValue | null }
-  | { readonly type: 'flipped'; readonly image: Digest }
+  /** With `isBeside`, the image runs as a second instance, and the current one is unchanged. */
+  | { readonly type: 'flipped'; readonly image: Digest; readonly isBeside?: true }
   | { readonly type: 'flip-failed'; readonly image: Digest; readonly why: FlipFailure; readonly reason: string }
   | { readonly type: 'removed' }
   | { readonly type: 'remove-failed'; readonly reason: string }
@@ -229,8 +234,10 @@ export type ReplacementInput =
   | { readonly type: 'contact-checked'; readonly isCutOff: boolean }
   /** Whether enough peers see this node alive and passing. */
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
-  | { readonly type: 'committed' }
-  | { readonly type: 'commit-failed'; readonly reason: string }
+  /** `image` is set if the commit has made it current. */
+  | { readonly type: 'committed'; readonly image?: Digest }
+  /** `isUnhealthy`: the new instance has stopped serving, so the old one was kept. */
+  | { readonly type: 'commit-failed'; readonly reason: string; readonly isUnhealthy?: true }
   /** The ledger has committed the permit's release. */
   | { readonly type: 'released' }
   /**
@@ -262,19 +269,19 @@ export type ReplacementEffect =
   | { readonly type: 'reread'; readonly asked: Millis }
   /**
    * Return a fully or partly drained layer to service, and reply when done. A surging layer first terminates any new
-   * host that it may have launched.
+   * host that it may have launched. An update that starts first only stops its new instance.
    */
   | { readonly type: 'undrain' }
   /**
    * Make this image's slot current and start its program, or reply `flip-failed` if `actBy` has passed. A surging layer
    * instead launches a new host with the image (only one, even if the effect is repeated). `health` and `confirm` then
-   * refer to the new host.
+   * refer to the new host. Likewise, an update that starts first starts a second instance.
    */
   | { readonly type: 'flip'; readonly image: Digest; readonly actBy: Millis | null }
   /** Withdraw the services, stop the program and leave the layer empty. Keep the app's data and logs. */
   | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
-  /** Make the system that is on trial the default for future boots. */
+  /** Make the system that is on trial the default for future boots, or promote the new instance and stop the old. */
   | { readonly type: 'commit' }
   /** Check whether the host can reach its group. With `waitMs`, wait up to that long for it to reconnect. */
   | { readonly type: 'check-contact'; readonly waitMs?: number }

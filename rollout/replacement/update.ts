@@ -64,6 +64,8 @@ export function intentFor(m: ReplacementState, wanted: ReplacementTarget, grant:
     ...(reconfigures && { reconfigures }),
     ...(wanted.converges && { converges: true }),
     ...(wanted.passing && { passing: true }),
+    // The old instance must not run on once an irreversible image has started.
+    ...(m.staged.startsFirst === true && m.staged.reversible && { startsFirst: true }),
     ...(!m.staged.reversible && kind === 'replace' && { oneWay: true }),
   }
 }

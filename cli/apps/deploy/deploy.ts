@@ -71,8 +71,8 @@ function optionsOf(context: Context, file: DeployFile, flags: Flags): DeployOpti
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))
     throw new FleetError('bad-input', `--version ${version} is reserved for "fleetctl undeploy"; choose another`)
   if (dryRun) warnOfIgnored(context, flags, ['export'], 'with --dry-run')
-  // `select` is stored in the release, not in the plan.
-  const { select: _, ...section } = file.rollout
+  // `select` and `order` are stored in the release, not in the plan.
+  const { select: _, order: _order, ...section } = file.rollout
   for (const window of section.window ?? []) parseWindow(window)
   const inFile = Object.fromEntries(Object.entries(section).filter(([, value]) => value !== undefined))
   return { version, group, dryRun, bundle: dryRun ? undefined : bundle, rollout: { ...inFile, ...planFlags } }

@@ -19,6 +19,7 @@ import { placementSection } from '../operate/placement.ts'
 import { buildSection, checkOrigin } from './build-section.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
+import { portVariableProblems, startFirstProblems, usesFleetPort } from './start-first.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
 
@@ -39,11 +40,14 @@ export const deployFileSchema = z
     interpolate: z.boolean().optional(),
     ...settings.jobFields,
     run: settings.runSchema
-      .omit({ envTemplates: true, preDeploy: true, jobs: true })
+      .omit({ envTemplates: true, usesFleetPort: true, order: true, preDeploy: true, jobs: true })
       .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
     placement: placementSection.optional(),
-    rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
+    rollout: planFileSchema
+      .omit({ layer: true, image: true, group: true })
+      .extend({ order: settings.rolloutOrder.optional() })
+      .prefault({}),
     // This only rejects nested environments, because the top-level `environments` key is removed before validation.
     environments: z.never('environments cannot be nested').optional(),
   })
@@ -58,6 +62,10 @@ export const deployFileSchema = z
   .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
     path: ['rollout', 'coordination'],
     message: `local coordination cannot be used with preDeploy or jobs, because they need the group's voters to decide which host runs them`,
+  })
+  .superRefine(({ run, rollout }, context) => {
+    const problems = [...portVariableProblems(run), ...(rollout.order === 'start-first' ? startFirstProblems(run) : [])]
+    for (const { path, message } of problems) context.addIssue({ code: 'custom', path: ['run', ...path], message })
   })
   // Run these checks even if other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
@@ -175,8 +183,17 @@ function interpolated(variant: Variant): Resolved {
 }
 
 function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
-  const { run: { secrets: _, ...run } = {}, preDeploy, jobs } = value as Record<string, Record<string, unknown>>
+  const {
+    run: { secrets = [], ...run } = {},
+    preDeploy,
+    jobs,
+    rollout,
+  } = value as Record<string, Record<string, unknown>>
   const written: Record<string, unknown> = { ...run, ...(preDeploy && { preDeploy }), ...(jobs && { jobs }) }
+  if (usesFleetPort({ env: run.env ?? {}, secrets } as Parameters<typeof usesFleetPort>[0], written))
+    written.usesFleetPort = true
+  // The default is left out, so that hosts with an older fleetd accept it.
+  if (rollout?.order === 'start-first') written.order = rollout.order
   if (templates.length === 0) return written
   const only = (isTemplate: boolean): object =>
     Object.fromEntries(

@@ -113,7 +113,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
   /** Updates services, health, host promises and jobs after a layer or the host's drain state has changed. */
   const onChange = (): void => {
-    for (const [name, driver] of layers.drivers) services.release(name, driver.settings())
+    for (const [name, driver] of layers.drivers) services.release(name, driver.settings().services)
     health.changed()
     promises.reconsider()
     jobs.changed()

@@ -193,7 +193,9 @@ async function collectEvidence(
         )
         return null
       })
-  const isLeft = image !== undefined
+  const isCandidate = image !== undefined && image === driver.overlap?.candidate()
+  const isLeft = image !== undefined && !isCandidate
+  const health = (isCandidate ? driver.judgedHealth?.() : undefined) ?? driver.health()
   const { state, reason: why } = isLeft
     ? { state: 'stopped', reason: 'the host no longer runs this image' }
     : driver.state()
@@ -209,7 +211,7 @@ async function collectEvidence(
     cause,
     reason: reason.slice(0, 2048),
     program: { state, reason: why.slice(0, 2048) },
-    health: isLeft ? { health: 'failing', reason: 'the image did not pass its trial boot' } : driver.health(),
+    health: isLeft ? { health: 'failing', reason: 'the image did not pass its trial boot' } : health,
     log: await driver.output(LOG_TAIL_BYTES).catch(() => ''),
     drift,
   })

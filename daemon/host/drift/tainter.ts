@@ -9,7 +9,7 @@ const MAX_HOTFIX_MS = 7 * 86_400_000
 /** A layer of this host, as the drift monitor sees it. */
 export interface MonitoredLayer {
   readonly name: string
-  readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge'>
+  readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge' | 'overlap'>
   labelOf(): string | null
   /** Called when the slot's taints change. */
   tainted(): void

@@ -2,7 +2,6 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import {
-  type CheckConfig,
   type Digest,
   FleetError,
   type Health,
@@ -15,18 +14,15 @@ import {
 import { type Donor, type ImageFiles, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
-import { pause, timeLimit } from '../../base/time-limit.ts'
-import { type Checks, createChecks } from './checks/checks.ts'
+import { type CheckPlan, HealthMonitor, type HealthReport } from './checks/monitor.ts'
 import type { CommonConfig } from './config.ts'
-import type { ActiveSettings, Driver, FlipOptions, HookAnswer, SystemSteps } from './driver.ts'
+import type { ActiveSettings, Driver, FlipOptions, HookAnswer, OverlapSteps, SystemSteps } from './driver.ts'
 import { fixedSettings, notRemovable } from './driver.ts'
-import { runLayerHook } from './hooks.ts'
+import { drainWithin, runLayerHook } from './hooks.ts'
 import type { ProgramState } from './program-state.ts'
 import type { Sharing } from './slots/slot-writer.ts'
 import { createSlots, type Slots } from './slots/slots.ts'
 import { createStepQueues } from './step-queues.ts'
-
-const BUSY_RETRY_MS = 1_000
 
 export interface DriverInit {
   readonly layer: string
@@ -97,6 +93,7 @@ export interface DriverRunner {
   settle?(failed: boolean): Promise<void>
   readonly system?: SystemSteps
   readonly tasks?: Driver['tasks']
+  readonly overlap?: (OverlapSteps & { judgedHealth(): HealthReport }) | undefined
   readonly data?: Driver['data']
   readonly pids?: Driver['pids']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
@@ -113,21 +110,17 @@ export interface DriverRunner {
 
 export interface PerImageSettings {
   /** The settings of the current slot. */
-  active(): ActiveSettings & Pick<CommonConfig, 'checks' | 'hooks' | 'keep'>
-  /** The environment for an image's hooks and checks. Undefined until the program's user and secrets are resolved. */
+  active(): ActiveSettings & Pick<CommonConfig, 'hooks' | 'keep'>
+  /** The environment for an image's hooks. Undefined until the program's user and secrets are resolved. */
   shell(image: Digest): Shell | undefined
   /** Rejects if this host cannot run the image. Called before a slot is emptied to make room for the image. */
   verify(image: Digest, signal: AbortSignal): Promise<void>
   /** Describes how the image's slot can share files with the current slot. Undefined if sharing is not allowed. */
   sharing(image: Digest): Promise<Sharing | undefined>
-  /** Returns an error message if a check passed because a process other than the program answered. Never rejects. */
-  foreignAnswer(check: CheckConfig): Promise<string | undefined>
-  /** Set if the running program is unhealthy, whatever its checks say. */
-  problem(): string | undefined
   /** The writable paths in the image's slot, which its program may have changed when it last ran. */
   scratch(image: Digest): readonly string[]
   restore(): Promise<void>
-  healthChanged(health: Health): void
+  health(): HealthReport
 }
 
 /** What the base driver provides to a runner. */
@@ -137,6 +130,8 @@ export interface RunnerContext {
   variables(image: Digest | undefined): Record<string, string>
   /** `variables`, plus the `env` of the layer's configuration. */
   environment(image: Digest | undefined): Record<string, string>
+  /** Aborts when the driver stops. */
+  readonly stopping: AbortSignal
   /** Call when the runner's `state` has changed. */
   changed(): void
   /** Runs a step that the runner itself initiates, after the driver's pending steps. */
@@ -170,6 +165,7 @@ export function createBaseDriver(
     slots,
     variables,
     environment,
+    stopping: queues.stopping,
     inTurn: step => inTurn(undefined, step),
     changed: () => monitor.changed(),
   })
@@ -179,8 +175,15 @@ export function createBaseDriver(
     runner.perImage === undefined ? { cwd, env: environment(image) } : runner.perImage.shell(image)
 
   const running: RunningLayer = { slots, runner, active, shellFor }
-  const monitor = createHealthMonitor(running)
+  const monitor = createLayerHealth(running, config)
   const { hook, drainForRemoval, undrain } = createHooks(running, log)
+  const { overlap } = runner
+
+  const recordRestart = async ({ restartFor }: FlipOptions): Promise<void> => {
+    if (restartFor === undefined || restartFor === restartedFor) return
+    await writeDurably(restartFile, restartFor)
+    restartedFor = restartFor
+  }
 
   return {
     start: () =>
@@ -237,33 +240,33 @@ export function createBaseDriver(
     flip: (image, signal, options = {}) =>
       inTurn(signal, async () => {
         if (image === INSTALLED_SYSTEM && runner.system !== undefined) return runner.flip(image, signal, options)
-        if (slots.find(image) === undefined) {
-          const name = `image ${image.slice(0, 12)}`
-          throw new FleetError(
-            'not-found',
-            `cannot switch layer ${layer} to ${name}: the image is not unpacked in any of its slots`,
-          )
-        }
-        const { keepSettings = false, restartFor = restartedFor, unpack } = options
-        const scratch = runner.perImage?.scratch(image) ?? []
-        // First stop any tasks running in non-current slots, because the repair would wipe their scratch directories.
-        if (unpack !== undefined && scratch.length > 0) await runner.tasks?.vacate([slots.current().directory], signal)
-        if (unpack !== undefined)
-          await slots
-            .repair(image, unpack, signal, scratch)
-            .catch(error =>
-              log.error(
-                { err: error, image },
-                'cannot restore the installed files from their image; continuing with the existing files, which may have been modified',
-              ),
-            )
+        await runner.overlap?.end(signal)
+        await prepareSlot(running, image, signal, options, init)
+        const { keepSettings = false, restartFor = restartedFor } = options
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
         else if (restartFor !== restartedFor || active().outdated !== undefined) await runner.restart()
-        if (restartFor === undefined || restartFor === restartedFor) return
-        await writeDurably(restartFile, restartFor)
-        restartedFor = restartFor
+        await recordRestart(options)
       }),
+    overlap: overlap && {
+      isPossible: image => overlap.isPossible(image),
+      start: (image, signal, options) =>
+        inTurn(signal, async () => {
+          if (overlap.candidate() !== image) await prepareSlot(running, image, signal, options, init)
+          await overlap.start(image, signal, options)
+        }),
+      drainOld: signal => overlap.drainOld(signal),
+      promote: (signal, options) =>
+        inTurn(signal, async () => {
+          const isPromoted = await overlap.promote(signal, options)
+          if (isPromoted) await recordRestart(options)
+          return isPromoted
+        }),
+      // The layer gets a report even if nothing changes, since it has discarded the health that it knew.
+      end: signal => inTurn(signal, () => overlap.end(signal).then(monitor.changed)),
+      candidate: () => overlap.candidate(),
+      promotedUnder: () => overlap.promotedUnder(),
+    },
     remove: signal =>
       inTurn(signal, async () => {
         if (runner.remove === undefined) throw notRemovable(layer)
@@ -282,7 +285,7 @@ export function createBaseDriver(
     warnings: async () => (await runner.warnings?.()) ?? [],
     async output(bytes, of) {
       if (of === undefined || runner.outputSinceFlip === undefined) return runner.output(bytes)
-      return slots.current().digest === of ? runner.outputSinceFlip(bytes) : ''
+      return (overlap?.candidate() ?? slots.current().digest) === of ? runner.outputSinceFlip(bytes) : ''
     },
     changeTaints: change => slots.changeTaints(change),
     async open() {
@@ -297,8 +300,36 @@ export function createBaseDriver(
       return { state, reason, pid, lastExit }
     },
     health: monitor.health,
+    judgedHealth: monitor.judgedHealth,
     onHealth: monitor.onHealth,
   }
+}
+
+/** Checks that a slot holds the image, and undoes what was changed in it since it was unpacked. */
+async function prepareSlot(
+  { slots, runner }: RunningLayer,
+  image: Digest,
+  signal: AbortSignal,
+  { unpack }: FlipOptions,
+  { layer, log }: DriverInit,
+): Promise<void> {
+  if (slots.find(image) === undefined)
+    throw new FleetError(
+      'not-found',
+      `cannot switch layer ${layer} to image ${image.slice(0, 12)}: the image is not unpacked in any of its slots`,
+    )
+  if (unpack === undefined) return
+  const scratch = runner.perImage?.scratch(image) ?? []
+  // First stop any tasks running in non-current slots, because the repair would wipe their scratch directories.
+  if (scratch.length > 0) await runner.tasks?.vacate([slots.current().directory], signal)
+  await slots
+    .repair(image, unpack, signal, scratch)
+    .catch(error =>
+      log.error(
+        { err: error, image },
+        'cannot restore the installed files from their image; continuing with the existing files, which may have been modified',
+      ),
+    )
 }
 
 function assertRestorable({ system }: DriverRunner, layer: string): void {
@@ -311,50 +342,31 @@ function assertRestorable({ system }: DriverRunner, layer: string): void {
 
 /** What checks and hooks need to know about a layer. */
 interface RunningLayer extends Pick<PerImageSettings, 'active'> {
-  readonly slots: Pick<Slots, 'current'>
+  readonly slots: Pick<Slots, 'current' | 'find' | 'repair'>
   readonly runner: DriverRunner
   shellFor(image: Digest, cwd: string): Shell | undefined
 }
 
-/** Runs the checks of the program's current run, and reports the layer's health. */
-function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) {
+/** Reports the layer's health. Runs the configured checks, unless the runner has its own for each image. */
+function createLayerHealth({ slots, runner, shellFor }: RunningLayer, { checks }: CommonConfig) {
   let listener: () => void = () => undefined
-  let checks: Checks | undefined
-  let checkedRun: number | undefined
-
-  const health: Driver['health'] = () => {
-    if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
-    const { state, reason } = runner.state()
-    if (state !== 'running') return { health: 'failing', reason }
-    const problem = runner.perImage?.problem()
-    if (problem !== undefined) return { health: 'failing', reason: problem }
-    return checks?.health() ?? { health: 'unknown', reason: "the health checks cannot run; see the daemon's log" }
+  const checkPlan = (): CheckPlan | undefined => {
+    const { directory, digest } = slots.current()
+    const shell = directory && digest && shellFor(digest, directory)
+    return shell ? { shell, checks } : undefined
   }
-  const notify = (): void => {
-    runner.perImage?.healthChanged(health().health)
-    listener()
-  }
-
+  const own = runner.perImage
+    ? undefined
+    : new HealthMonitor({ state: () => runner.state(), checkPlan }, () => listener())
+  const health: Driver['health'] = () =>
+    slots.current().digest === undefined
+      ? { health: 'unknown', reason: 'nothing is installed' }
+      : (runner.perImage ?? own!).health()
   return {
-    changed(): void {
-      const { state, run } = runner.state()
-      const { directory: cwd, digest } = slots.current()
-      // Discard the check results when the program stops or restarts.
-      if (state !== 'running' || run !== checkedRun) {
-        checks?.stop()
-        checks = undefined
-        checkedRun = undefined
-      }
-      const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
-      if (state === 'running' && checks === undefined && shell !== undefined) {
-        checkedRun = run
-        checks = createChecks(active().checks, notify, async check => runner.perImage?.foreignAnswer(check))
-        checks.reset(shell)
-      }
-      notify()
-    },
-    stop: (): void => checks?.stop(),
+    changed: (): void => (own === undefined ? listener() : own.update()),
+    stop: (): void => own?.stop(),
     health,
+    judgedHealth: () => (runner.overlap?.candidate() === undefined ? health() : runner.overlap.judgedHealth()),
     onHealth(next: () => void): void {
       listener = next
       next()
@@ -372,15 +384,10 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
-  /**
-   * Runs the drain hook before a removal, and retries while the hook answers `busy`. All attempts share one timeout.
-   */
   const drainForRemoval = async (signal: AbortSignal): Promise<void> => {
     const { digest } = slots.current()
     if (digest === undefined || runner.state().state !== 'running') return
-    const limit = timeLimit(active().hooks.timeout, signal)
-    while (!limit.aborted && (await hook('drain', digest, limit)).answer === 'busy') await pause(BUSY_RETRY_MS, limit)
-    signal.throwIfAborted()
+    await drainWithin(active().hooks.timeout, signal, limit => hook('drain', digest, limit))
   }
 
   const undrain = async (isRestarted: boolean, signal: AbortSignal): Promise<void> => {

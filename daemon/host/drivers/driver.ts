@@ -9,7 +9,6 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
-import type { Shell } from '../../base/command.ts'
 import type { ProgramState } from './program-state.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
@@ -47,12 +46,17 @@ export interface FlipOptions {
   readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
 }
 
+export interface ReleasedService extends Omit<RunSettings['services'][string], 'port' | 'checks'> {
+  readonly name: string
+  readonly port: number
+  /** The result of the service's own checks. */
+  readonly health: Health
+}
+
 /** The current slot's settings that are needed outside the driver. */
 export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
-  /** The services that a release declares. */
-  readonly services: RunSettings['services']
-  /** The directory, user and environment for service checks. Undefined while the program is not started. */
-  readonly shell: Shell | undefined
+  /** The services of the instance that gets a release's traffic. */
+  readonly services: readonly ReleasedService[]
   /** True if the settings come from a release instead of the host's configuration. */
   readonly fromRelease: boolean
   /** True if the configured run settings differ from the active ones. The next rollout or restart applies them. */
@@ -77,8 +81,7 @@ export const fixedSettings = ({
   drift,
   maxAge,
   unit,
-  services: {},
-  shell: undefined,
+  services: [],
   fromRelease: false,
   changed: false,
   undeployed: false,
@@ -172,8 +175,31 @@ export interface DriverSteps {
   readonly system?: SystemSteps | undefined
   /** Present only if the layer runs releases. */
   readonly tasks?: Tasks | undefined
+  /** Present only if the layer runs releases. */
+  readonly overlap?: OverlapSteps | undefined
   /** Present only if fleetd runs the layer's program. */
   readonly data?: DataSteps | undefined
+}
+
+/**
+ * The steps of an update that starts first. From `start` to `end`, the layer has two instances. The new one gets the
+ * traffic whenever it is healthy, and `state`, `output` and `judgedHealth` describe it.
+ */
+export interface OverlapSteps {
+  /** Whether a staged image asks to start first, and can run beside the current one. */
+  isPossible(image: Digest): Promise<boolean>
+  /** Starts the image beside the current one, without waiting for its checks. */
+  start(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
+  /** Waits until the old instance has had no traffic for its services' `drain` time, or has the traffic again. */
+  drainOld(signal: AbortSignal): Promise<void>
+  /** Makes the new instance's slot current, and stops the old one. Returns false instead if the new one does not serve. */
+  promote(signal: AbortSignal, options: FlipOptions): Promise<boolean>
+  /** Leaves one instance: the new one if it was promoted, and otherwise the old one. */
+  end(signal: AbortSignal): Promise<void>
+  /** The image of the new instance, until it is promoted. */
+  candidate(): Digest | undefined
+  /** The token under which the last promotion was made, until `settle`. */
+  promotedUnder(): number | undefined
 }
 
 /** The data that a layer's program has stored on this host. */
@@ -236,7 +262,7 @@ export interface DriverHealth {
   health(): { readonly health: Health; readonly reason: string }
   /**
    * Used by rollouts instead of `health`, if present. It is `unknown` for failures that must not be blamed on the
-   * image, such as those just after a boot.
+   * image, such as those just after a boot. If there are two instances, it is the new one's.
    */
   judgedHealth?(): { readonly health: Health; readonly reason: string }
   /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */

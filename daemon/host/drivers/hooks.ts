@@ -2,10 +2,12 @@ import { StringDecoder } from 'node:string_decoder'
 import type { Logger } from 'pino'
 import { type CommandEnd, type CommandRun, runCommand, type Shell } from '../../base/command.ts'
 import { redactEnd, SECRET_CONTEXT_BYTES } from '../../base/redaction.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { CommonConfig } from './config.ts'
 import type { HookAnswer } from './driver.ts'
 
 const BUSY = 75 // EX_TEMPFAIL, sysexits.h
+const BUSY_RETRY_MS = 1_000
 /** How much of the end of a hook's output is kept. */
 const OUTPUT_TAIL_CHARS = 4 * 1024
 
@@ -52,6 +54,17 @@ export async function runLayerHook(
   const { answer, reason, output } = await runHook({ command, ...shell, timeout: hooks.timeout })
   log[answer === 'failed' ? 'warn' : 'info']({ hook: name, answer, output }, `hook ${name}: ${reason}`)
   return { answer, reason: `hook ${name}: ${reason}` }
+}
+
+/** Runs the drain hook of a program that stops whatever it answers. Retries while it is busy, within one timeout. */
+export async function drainWithin(
+  timeoutMs: number,
+  signal: AbortSignal,
+  hook: (limit: AbortSignal) => Promise<HookAnswer>,
+): Promise<void> {
+  const limit = timeLimit(timeoutMs, signal)
+  while (!limit.aborted && (await hook(limit)).answer === 'busy') await pause(BUSY_RETRY_MS, limit)
+  signal.throwIfAborted()
 }
 
 function answerOf(ended: CommandEnd): HookAnswer['answer'] {

@@ -2,7 +2,7 @@
 // then run and check the new program. Each step is idempotent, and is triggered by the replacement state machine.
 // Drivers do not use the fleet's network or the ledger.
 //
-// The drivers are in this folder. Their shared code is in slots/, checks/, process/ (supervision), container/, data/,
+// The drivers are in this folder. Their shared code is in supervised/, slots/, checks/, process/ (supervision), container/, data/,
 // logs/, tasks/ and variables/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
@@ -11,7 +11,7 @@ import { createExecDriver } from './exec.ts'
 import { createInstanceDriver } from './instance.ts'
 import { createMachineDriver } from './machine/index.ts'
 import { createServiceDriver } from './service.ts'
-import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
+import { createSupervisedDriver, type SupervisedInit } from './supervised/index.ts'
 import { configuredWorkload } from './workload.ts'
 
 export type { Succession } from './base-driver.ts'
@@ -30,7 +30,9 @@ export {
   type FlipOptions,
   flipFailure,
   type HookAnswer,
+  type OverlapSteps,
 } from './driver.ts'
+export { FreePorts } from './free-ports.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { stopLostPrograms } from './lost-programs.ts'

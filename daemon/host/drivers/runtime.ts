@@ -2,6 +2,8 @@ import type { Logger } from 'pino'
 import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
 import type { CheckShell } from './checks/health.ts'
 import type { DataOwners } from './data/data-owners.ts'
+import type { FreePorts } from './free-ports.ts'
+import type { Colour } from './process/colours.ts'
 import type { OwnUsers } from './process/own-users.ts'
 import type { Invocation } from './process/program.ts'
 import type { Variables } from './process/program-record.ts'
@@ -27,6 +29,7 @@ export interface ProgramHost {
   /** The users that releases may run as. If undefined, any user without root-equivalent privileges is allowed. */
   readonly releaseUsers: readonly string[] | undefined
   readonly ownUsers: OwnUsers
+  readonly freePorts: FreePorts
   /** Absent while the daemon is in standby, and so installs no release. */
   readonly isolation?: Isolation
   /** Absent under an unprivileged daemon. */
@@ -60,6 +63,10 @@ export interface Isolation {
 export interface PortLimits {
   /** Call before a process of the app starts. Returns the cgroup to start it in, if any. Never rejects. */
   confine(layer: string): Promise<string | undefined>
+  /** Whether the port belongs to another owner than this app. */
+  isClaimed(port: number, layer: string): boolean
+  /** Looks at who listens on which port now. Never rejects. */
+  refresh(): Promise<void>
   /** Set while the app's program listens on a port that it may not take. */
   problem(layer: string): string | undefined
   /** Explains why the running program `pid` could still take another app's connections. */
@@ -73,6 +80,8 @@ export interface ProgramInstance {
   /** The run settings, with variables expanded for this host. */
   readonly run: RunSettings
   readonly fromRelease: boolean
+  /** Absent for a one-off command. */
+  readonly colour?: Colour
   /** `run.env`, the secrets and the FLEET_ variables. */
   readonly env: Readonly<Record<string, string>>
 }
@@ -122,12 +131,14 @@ export interface Runtime {
   adopt?(instance: ProgramInstance): Promise<void>
   /** Builds the program's command and environment. Called before each start, while none of its processes run. */
   invocation(instance: ProgramInstance): Promise<Invocation>
+  /** Returns the uid that `invocation` gives FLEET_DATA to. Undefined if a second instance could not use the data. */
+  dataOwner(instance: ProgramInstance): Promise<number | undefined>
   /** Lists the paths outside FLEET_DATA that the program may keep data in. */
   hostVolumes?(workload: Pick<Workload, 'run' | 'fromRelease'>): string[]
   /** Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. */
   oneOff(id: string, directory: string): OneOff
   /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
-  limit?(run: RunSettings): Promise<string | undefined>
+  limit?(run: RunSettings, colour: Colour): Promise<string | undefined>
   /** Explains why `run.resources` cannot be enforced on this host, or is not enforced for the running process `pid`. */
   limitProblem?(run: RunSettings, pid?: number): Promise<string | undefined>
   /** Returns the environment in which hooks and `exec` checks run. Must not disturb a running program. */
@@ -139,11 +150,11 @@ export interface Runtime {
    * Resolves when the program has exited or `run.stopTimeout` has passed. The supervisor repeats the call until the
    * process exits, and falls back to the stop signal if a call rejects.
    */
-  stop?(run: RunSettings): Promise<void>
+  stop?(run: RunSettings, colour: Colour): Promise<void>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
-  exitCause?(): Promise<ExitCause | undefined>
+  exitCause?(colour: Colour): Promise<ExitCause | undefined>
   /** Cleans up anything that is still running after the supervised process has been stopped. */
-  stopped(): Promise<void>
+  stopped(colour: Colour): Promise<void>
   /** Releases the runtime's resources for an image once no slot holds it. */
   unload(image: Digest): Promise<void>
 }

@@ -1,5 +1,6 @@
 import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
+import { FREE_PORTS } from './free-ports.ts'
 import { isOwnUser, isRoot, OWN_USER, withOwnId } from './process/accounts.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
@@ -61,7 +62,9 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
         const later = [...settings.HOST_VARIABLES, ...Object.keys(secrets)].map(name => [name, ''])
         fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
       }
-      await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
+      // Any port will do, since the real one is chosen at each start.
+      const expanded = expandRun(run, { FLEET_PORT: `${FREE_PORTS.first}`, ...variables })
+      await runtimes[runtime]?.verify({ run: expanded, fromRelease })
     },
     async warnings({ runtime, run }, pid) {
       const problem = await runtimes[runtime]?.limitProblem?.(run, pid)

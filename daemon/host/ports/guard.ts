@@ -15,7 +15,7 @@ import {
 } from './claims.ts'
 import { Firewall } from './firewall.ts'
 import { Listening, type PortOwner } from './listening.ts'
-import type { PortRange } from './ranges.ts'
+import { type PortRange, rangeOf } from './ranges.ts'
 
 const CLAIMS_FILE = 'app-ports.json'
 /** A host with no restricted app records claims too, so that it has them when the first such app arrives. */
@@ -84,6 +84,13 @@ class Guard implements PortGuard {
   }
 
   portsOf = (owner: string): PortRange[] => portsOf(this.claims, owner)
+
+  isClaimed(port: number, app: string): boolean {
+    const others = Object.keys(this.claims).filter(owner => owner !== app)
+    return ['tcp', 'udp'].some(protocol => conflictIn(this.claims, rangeOf({ port, protocol }), others) !== undefined)
+  }
+
+  refresh = (): Promise<void> => this.update()
 
   async confine(app: string): Promise<string | undefined> {
     if (this.claims[app]?.mayTake === undefined && this.init.isRestricted?.(app) !== true) return undefined

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import type { RunSettings } from '../../../protocol/index.ts'
+import { type RunSettings, settings } from '../../../protocol/index.ts'
 import { endpointOf, isLocalAddress } from '../drivers/index.ts'
 
 const port = z.int().min(1).max(65_535)
@@ -60,7 +60,9 @@ export function declaredPorts({
   const checked = checks.flatMap(check => endpointOf(check) ?? []).filter(({ host }) => isLocalAddress(host))
   return [
     ...ports.flatMap(publishedPorts),
-    ...Object.values(services).map(rangeOf),
+    ...Object.values(services).flatMap(({ port, protocol }) =>
+      port === settings.OWN_PORT ? [] : rangeOf({ port, protocol }),
+    ),
     ...checked.map(({ port }) => rangeOf({ port, protocol: 'tcp' })),
   ]
 }

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { isDeepStrictEqual } from 'node:util'
 import { type Health, type LayerStatus, LIMITS, type Service, type ServiceReport } from '../../../protocol/index.ts'
 import { GOING_DOWN } from '../../../rollout/index.ts'
-import { type Checks, createChecks } from '../drivers/checks/checks.ts'
+import { createChecks } from '../drivers/checks/checks.ts'
 import type { ActiveSettings } from '../drivers/index.ts'
 import type { ServicesConfig } from './config.ts'
 
@@ -12,7 +11,7 @@ export interface LayerCondition {
   readonly state: LayerStatus['state']
 }
 
-type ReleasedServices = Pick<ActiveSettings, 'services' | 'shell'>
+type ReleasedServices = ActiveSettings['services']
 
 /** The services that this host advertises to other members. */
 export interface Services {
@@ -47,25 +46,27 @@ export interface ServicesInit {
 
 interface Offer extends Omit<ServicesConfig[string], 'checks'> {
   readonly name: string
-  readonly checks: Checks
+  /** The result of the service's own checks. */
+  readonly health: Health
 }
 
 export function createServices({ config, layer, drained, setting, onChange }: ServicesInit): Services {
-  const offersOf = (services: ServicesConfig): Offer[] =>
-    Object.entries(services).map(([name, service]) => ({
-      ...service,
-      name,
-      checks: createChecks(service.checks, onChange),
-    }))
-  const configured = offersOf(config)
-  const released = new Map<string, { readonly source: ReleasedServices; readonly offers: readonly Offer[] }>()
+  const configured = Object.entries(config).map(([name, service]) => ({
+    ...service,
+    name,
+    checks: createChecks(service.checks, onChange),
+  }))
+  const released = new Map<string, ReleasedServices>()
 
   /**
    * Lists all services. If names clash, a service from fleetd.yaml wins over a layer's service, and an older layer wins
    * over a newer one.
    */
   const offers = (): Offer[] =>
-    [...configured, ...[...released.values()].flatMap(each => each.offers)]
+    [
+      ...configured.map(service => ({ ...service, health: service.checks.health().health })),
+      ...[...released].flatMap(([layer, services]) => services.map(service => ({ ...service, layer }))),
+    ]
       .filter((offer, at, all) => all.findIndex(({ name }) => name === offer.name) === at)
       .slice(0, LIMITS.services)
   const unlessEmpty = <T>(list: T[]): T[] | undefined => (list.length === 0 ? undefined : list)
@@ -78,26 +79,17 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
     },
     states: () =>
       unlessEmpty(
-        offers().map(({ name, weight, layer: of, checks }) => {
+        offers().map(({ name, weight, layer: of, health: own }) => {
           const condition = of === undefined ? undefined : layer(of)
           const health = of === undefined ? 'passing' : (condition?.health ?? 'unknown')
           return {
             name,
-            health: worse(health, checks.health().health),
+            health: worse(health, own),
             weight: drained() || (condition !== undefined && GOING_DOWN.includes(condition.state)) ? 0 : weight,
           }
         }),
       ),
-    release(name, source) {
-      const before = released.get(name)
-      const { services, shell } = source
-      if (before !== undefined && before.source.shell === shell && isDeepStrictEqual(before.source.services, services))
-        return
-      for (const { checks } of before?.offers ?? []) checks.stop()
-      const next = offersOf(services).map(offer => ({ ...offer, layer: name }))
-      if (shell !== undefined) for (const { checks } of next) checks.reset(shell)
-      released.set(name, { source, offers: next })
-    },
+    release: (name, services) => void released.set(name, services),
     async quiesce(name, signal) {
       const affected = offers().filter(service => name === null || service.layer === name)
       const longest = Math.max(0, ...affected.map(({ drain }) => drain))
@@ -107,7 +99,7 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
       for (const { checks } of configured) checks.reset(setting)
     },
     stop() {
-      for (const { checks } of [...configured, ...[...released.values()].flatMap(each => each.offers)]) checks.stop()
+      for (const { checks } of configured) checks.stop()
     },
   }
 }

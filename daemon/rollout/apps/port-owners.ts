@@ -1,7 +1,7 @@
 // Keeps a deployer's container off the ports of other apps on this host. The engine refuses a port only while something
 // listens on it, so without this the container would get another app's connections after that app's next restart.
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, settings } from '../../../protocol/index.ts'
 import { firstShared, type PortRange, publishedPorts } from '../../host/ports/index.ts'
 
 export interface NamedPorts {
@@ -19,6 +19,8 @@ export function assertMayPublish(app: string, mappings: readonly string[], owner
         `a deployer key may not add the port ${mapping} to ${app}: ${why}; choose another port, or have an operator deploy the first release that has it`,
       )
     }
+    // The host never chooses another owner's port.
+    if (settings.publishesOwnPort(mapping)) continue
     if (mapping.includes('$')) refuse('its variable has no value until the container starts')
     for (const wanted of publishedPorts(mapping))
       for (const { name, ports } of owners) {

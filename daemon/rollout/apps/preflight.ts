@@ -9,10 +9,19 @@ import {
 } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import { createRuntimes, isOwnUser, isRoot, type LayerConfig, releaseWorkload } from '../../host/drivers/index.ts'
+import {
+  createRuntimes,
+  isOwnUser,
+  isRoot,
+  type LayerConfig,
+  releaseWorkload,
+  type Workload,
+} from '../../host/drivers/index.ts'
+import { memoryForReleases } from '../../host/memory.ts'
 import type { Services } from '../../host/services/index.ts'
-import type { HostApps } from './host-apps.ts'
+import { type HostApps, runningWorkload } from './host-apps.ts'
 import { portConflict } from './port-conflicts.ts'
+import { lackOfRoom } from './room-for-both.ts'
 
 export interface PreflightInit extends HostApps {
   readonly acceptsReleases: boolean
@@ -54,7 +63,20 @@ export function createPreflight(
     const notes = isIgnored
       ? [`fleetd is not running as root, so the program runs as fleetd's user and not as ${user}`]
       : []
-    return [...notes, ...(await runtimes.warnings(workload))]
+    return [...notes, ...(await verifyOrder(layer, release, workload)), ...(await runtimes.warnings(workload))]
+  }
+
+  async function verifyOrder(layer: string, release: Release, { run, runtime }: Workload): Promise<string[]> {
+    const old = run.order === 'start-first' ? await runningWorkload(init, layer) : undefined
+    if (old === undefined || old.runtime === 'nothing') return []
+    if (isRoot() && (old.run.user !== run.user || old.runtime !== runtime))
+      return [`if this release runs as another user, ${layer} stops first this once, because FLEET_DATA has one owner`]
+    const running = layers.all.flatMap(each => {
+      const { layer, digest } = each.status()
+      return (digest === null || layer in config.layers ? undefined : host.manifestOf(digest)?.release) ?? []
+    })
+    const shortage = lackOfRoom(release, running, memoryForReleases(config.layers))
+    return shortage === undefined ? [] : refuse(shortage)
   }
 
   function verifyServices(layer: string, names: readonly string[]): void {

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { settings } from '../../../protocol/index.ts'
 import { APP_DATA } from '../../base/state/index.ts'
 import type { NodeLabels } from '../../cluster/trust/index.ts'
-import { createOwnUsers, type ProgramHost } from '../../host/drivers/index.ts'
+import { createOwnUsers, FreePorts, type ProgramHost } from '../../host/drivers/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
 import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
@@ -34,6 +34,7 @@ export function createProgramHost(init: {
     manifestOf: image => images.get(image)?.manifest,
     releaseUsers: config.releaseUsers,
     ownUsers: createOwnUsers(config.dataDir),
+    freePorts: new FreePorts(),
     secrets,
   }
 }

@@ -8,12 +8,7 @@ import { restartPlanOf } from './reinstall.ts'
 import { endedTrial, hadPeers } from './system.ts'
 
 /** Time limit for collecting evidence while the host is out of service. */
-const EVIDENCE_TIMEOUT_MS = 2_000
-/**
- * The time limit for collecting evidence from a slot that was tainted after the new image was
- * staged. The limit can be long because the host is still in service.
- */
-const TAINT_EVIDENCE_TIMEOUT_MS = 30_000
+export const EVIDENCE_TIMEOUT_MS = 2_000
 /**
  * How long to wait for all apps to drain before a reboot. On a timeout, an update reports `busy`, whereas the rollback
  * of a failed system image reboots anyway.
@@ -37,15 +32,20 @@ export interface Activation {
   retire(): Promise<ReplacementInput | undefined>
 }
 
+export interface ActivationParts {
+  readonly audit: LayerAudit
+  /** Collects evidence from a slot that was tainted after the new image was staged. */
+  saveTaintEvidence(): Promise<void>
+  onFlipped(): void
+}
+
 export function createActivation(
   init: LayerInit,
   shared: Readonly<SharedLayerState>,
-  audit: LayerAudit,
-  saveTaintEvidence: (signal: AbortSignal) => Promise<void>,
-  onFlipped: () => void,
+  { audit, saveTaintEvidence, onFlipped }: ActivationParts,
   signal: AbortSignal,
 ): Activation {
-  const { layer, node, driver, now, steady = now, log } = init
+  const { layer, node, driver, log } = init
   /** The token of the permit that the layer held when it last stopped advertising its services. */
   let quiescedUnder: number | null | undefined
   let evacuatedUnder: number | null | undefined
@@ -59,7 +59,7 @@ export function createActivation(
       evacuatedUnder = token
     },
     async drain(image, token) {
-      if (token !== quiescedUnder) await saveTaintEvidence(timeLimit(TAINT_EVIDENCE_TIMEOUT_MS, signal))
+      if (token !== quiescedUnder) await saveTaintEvidence()
       log.info({ layer, token, event: 'disrupt-begin' }, `layer ${layer}: going out of service`)
       if (downtime !== undefined) {
         const failures = await drainHost()
@@ -89,15 +89,8 @@ export function createActivation(
       }
     },
     async flip(image, actBy) {
-      // Do not switch images if the last permit check is too old, as happens when the process was paused after the
-      // check.
-      if (actBy !== null && steady() > actBy)
-        return {
-          type: 'flip-failed',
-          image,
-          why: 'late',
-          reason: 'the update is delayed until this host has confirmed that it still holds its permit',
-        }
+      const late = lateFlip(init, image, actBy)
+      if (late !== undefined) return late
       // Delay an app's first install while the host is out of service. The host has to check this itself, because a
       // first install starts without asking the voters for a permit.
       if (driver.current().digest === undefined && init.hostLock.keepsDown(layer))
@@ -109,9 +102,7 @@ export function createActivation(
           await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
           if (driver.system?.trial?.isRunning() === true) await drainHost()
         }
-        const unpack = (directory: string, donor?: Donor): Promise<void> =>
-          init.images.unpack(image, directory, signal, donor)
-        await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
+        await driver.flip(image, signal, flipOptions(init, shared, image, signal))
         audit.flipped(image, from)
         if (driver.current().slot !== slot) audit.untainted(taints)
         onFlipped()
@@ -123,7 +114,7 @@ export function createActivation(
     async remove(reason) {
       try {
         const { digest, taints } = driver.current()
-        await saveTaintEvidence(timeLimit(TAINT_EVIDENCE_TIMEOUT_MS, signal))
+        await saveTaintEvidence()
         await init.host.quiesce(signal)
         await driver.remove(signal)
         if (digest !== undefined) audit.removed(digest, reason)
@@ -172,15 +163,32 @@ export function createActivation(
   }
 }
 
+/** Refuses a flip if the last read of the permit is too old, as happens when the process was paused after the read. */
+export function lateFlip(
+  { now, steady = now }: LayerInit,
+  image: Digest,
+  actBy: Millis | null,
+): ReplacementInput | undefined {
+  const reason = 'the update is delayed until this host has confirmed that it still holds its permit'
+  return actBy !== null && steady() > actBy ? { type: 'flip-failed', image, why: 'late', reason } : undefined
+}
+
 /**
  * Builds the options for a flip. Only an update applies the configured run settings; a rollback or a repair keeps the
  * settings that the image last ran with.
  */
-function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: string): FlipOptions {
-  if (intent?.act !== 'replace') return {}
+export function flipOptions(
+  { layer, images }: LayerInit,
+  { intent, planOf }: Readonly<SharedLayerState>,
+  image: Digest,
+  signal: AbortSignal,
+): FlipOptions {
+  const unpack = (directory: string, donor?: Donor): Promise<void> => images.unpack(image, directory, signal, donor)
+  if (intent?.act !== 'replace') return { unpack }
   const own = planOf(intent.plan)
   const isForward = intent.kind === 'replace' && intent.failure === null
   return {
+    unpack,
     token: intent.token,
     isRollback: intent.failure !== null,
     within: intent.deadline,

@@ -74,6 +74,7 @@ export function createLayer(init: LayerInit): Layer {
     strategy: init.strategy,
     current: driver.current().digest ?? null,
     intent: intents.initial,
+    promotedUnder: driver.overlap?.promotedUnder(),
     reinstall: reinstallOfLayer(driver, undefined, now()),
     dateOf: now,
     random: init.random,
@@ -152,11 +153,11 @@ export function createLayer(init: LayerInit): Layer {
   const steps = createLayerSteps(init, shared, { onStaged: siblingsChanged, onFlipped, onIntent: judgeSystem }, signal)
   const { audit, progress, staging, activation } = steps
 
-  let reportedRun = driver.state().lastExit?.run
+  let reported = driver.state().lastExit
   const reportExit = (): void => {
     const exit = driver.state().lastExit
-    if (exit === undefined || exit.run === reportedRun) return
-    reportedRun = exit.run
+    if (exit === undefined || (exit.run === reported?.run && exit.at === reported.at)) return
+    reported = exit
     if (machine.view().stage === 'verifying') spawn(() => progress.exited(exit.reason).then(() => undefined))
     input({ type: 'exited', exit })
   }
@@ -206,6 +207,9 @@ export function createLayer(init: LayerInit): Layer {
         })
       })
       audit.activatedBeforeRestart()
+      // A second instance has no permit if the intent was lost with a damaged file.
+      if (shared.intent === null && driver.overlap?.candidate() !== undefined)
+        spawn(() => driver.settle().then(() => undefined))
       input({ type: 'wake' })
       checkTaints()
     },

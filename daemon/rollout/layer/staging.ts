@@ -107,9 +107,11 @@ export function createStaging(
         // Unpack now, unless that succeeded during the fetch. A failure of that early attempt is reported only if this
         // attempt fails too.
         if ((await mine.early) !== true) await fill(image, either)
+        const startsFirst = await driver.overlap?.isPossible(image)
         audit.staged(image)
         parts.progress.blocked(undefined)
-        const conditions = init.images.conditionsOf(image)
+        const ofImage = init.images.conditionsOf(image)
+        const conditions = startsFirst ? { requires: {}, reversible: true, ...ofImage, startsFirst } : ofImage
         return { type: 'staged', image, ...(conditions === undefined ? {} : { conditions }) }
       } catch (error) {
         const isCancelled = either.aborted

@@ -7,6 +7,7 @@ import {
   type ReplacementInput,
   UNHEALTHY,
 } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
 import { type Activation, createActivation, forced } from './activate.ts'
 import { createLayerAudit, type LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
@@ -14,7 +15,11 @@ import { createLayerLedger } from './ledger.ts'
 import { createLayerProgress, type LayerProgress } from './progress.ts'
 import { createTaintEvidence } from './reinstall.ts'
 import { createStaging, type LayerStaging } from './staging.ts'
+import { createStartFirst } from './start-first.ts'
 import { hadPeers } from './system.ts'
+
+/** The time limit for collecting evidence from a tainted slot. It can be long, because the host is still in service. */
+const TAINT_EVIDENCE_TIMEOUT_MS = 30_000
 
 type ReplaceIntent = Extract<Intent, { act: 'replace' }>
 type Step = Exclude<ReplacementEffect, { type: 'wakeAt' | 'state' }>
@@ -46,7 +51,15 @@ export function createLayerSteps(
     shared.value && init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
   const staging = createStaging(init, { audit, progress, saveTaintEvidence, checkData }, signal)
   const ledger = createLayerLedger(init, shared, { audit, progress }, signal)
-  const activation = createActivation(init, shared, audit, saveTaintEvidence, onFlipped, signal)
+  const parts = {
+    audit,
+    onFlipped,
+    saveTaintEvidence: () => saveTaintEvidence(timeLimit(TAINT_EVIDENCE_TIMEOUT_MS, signal)),
+  }
+  const activation = createActivation(init, shared, parts, signal)
+  const startFirst = driver.overlap && createStartFirst(init, driver.overlap, shared, parts, signal)
+  const ofUpdate = (): NonNullable<typeof startFirst> =>
+    (shared.intent?.act === 'replace' && shared.intent.startsFirst && startFirst) || activation
 
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
     try {
@@ -79,21 +92,21 @@ export function createLayerSteps(
       case 'persist-intent':
         return persist(step.intent)
       case 'drain':
-        return activation.drain(step.image, token)
+        return ofUpdate().drain(step.image, token)
       case 'undrain':
-        return activation.undrain()
+        return ofUpdate().undrain()
       case 'reread':
         // Move the replicas away before the drain, which withdraws all of the host's services.
         if (stage === 'handing-over' && init.strategy.afterSuccess === 'retiring') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
-        return activation.flip(step.image, step.actBy)
+        return ofUpdate().flip(step.image, step.actBy)
       case 'remove':
         return activation.remove(step.reason)
       case 'confirm':
         return activation.confirm()
       case 'commit':
-        return activation.commit()
+        return ofUpdate().commit()
       case 'check-contact': {
         const options = { needsPeer: hadPeers(shared.intent), waitMs: step.waitMs }
         return { type: 'contact-checked', isCutOff: await init.members.staysCutOff(signal, options) }

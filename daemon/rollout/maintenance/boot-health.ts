@@ -25,14 +25,14 @@ export function withBootHealth(driver: Driver, hasBooted: boolean): BootingDrive
     listener()
   }
   const timer = hasBooted ? setTimeout(timeIsUp, UNHEALTHY_HOLD_MS).unref() : undefined
-  const health: Driver['health'] = () =>
-    undrainFailure === undefined ? driver.health() : { health: 'failing', reason: undrainFailure }
+  const unlessUndrainFails = (seen: ReturnType<Driver['health']>): ReturnType<Driver['health']> =>
+    undrainFailure === undefined ? seen : { health: 'failing', reason: undrainFailure }
 
   return {
     ...driver,
-    health,
+    health: () => unlessUndrainFails(driver.health()),
     judgedHealth() {
-      const seen = health()
+      const seen = unlessUndrainFails(driver.judgedHealth?.() ?? driver.health())
       if (seen.health === 'passing') isStarting = false
       // Do not blame the image for a failed undrain hook: after a power cut, the load balancer may still be down.
       return isStarting || undrainFailure !== undefined ? { ...seen, health: 'unknown' } : seen

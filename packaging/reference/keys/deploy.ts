@@ -27,7 +27,10 @@ const RUN: Notes = {
     'The names of the secrets that the program gets as environment variables. Store each with `fleetctl secret set NAME`. A name cannot be in `env` too.',
   services: {
     text: `Up to ${LIMITS.services} services that are announced as \`NAME.service.GROUP.fleet\` while the app is healthy. A name has at most 63 lower-case letters, digits and dashes.`,
-    keys: { ...SERVICE, port: { text: SERVICE_PORT, isInterpolated: true } },
+    keys: {
+      ...SERVICE,
+      port: { text: `${SERVICE_PORT} With \`\${FLEET_PORT}\`, callers find it in SRV records.`, isInterpolated: true },
+    },
   },
 }
 

@@ -19,6 +19,10 @@ export const ROLLOUT: Notes = {
     choices: strategy.choices,
     default: '`rolling`, unless `canary` or `waves` is set',
   },
+  order: {
+    text: 'With `start-first`, a host starts the new release beside the old one, and moves the traffic once it is healthy. The old one stops after `minHealthy`. Services and checks must use `${FLEET_PORT}`, and both instances share `FLEET_DATA`. Restarts and rollbacks follow the order of the release that they start.',
+    default: '`stop-first`',
+  },
   coordination: {
     text: "With `group`, each host asks the group's voters for its turn. With `local`, it updates as soon as it has the plan, with no budget, canaries or waves. `local` is only for intermittent hosts or a host that is alone in its group, and cannot be used with `placement`, `preDeploy` or `jobs`.",
     choices: coordination.choices,

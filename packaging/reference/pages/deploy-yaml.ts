@@ -19,6 +19,8 @@ const VARIABLES: Readonly<Record<(typeof settings.HOST_VARIABLES)[number] | 'FLE
   FLEET_IMAGE: "The release's digest. In a hook, it is that of the new release.",
   FLEET_IMAGE_CURRENT: 'The digest of the release in the current slot.',
   FLEET_SLOT: 'The name of the current slot, not its path.',
+  FLEET_PORT:
+    'A free port from 20000 to 23999 for this instance, if the settings name the variable. It can also be the `port` of a service.',
 }
 
 const VARIABLES_INTRO = `\

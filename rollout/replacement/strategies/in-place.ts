@@ -55,7 +55,15 @@ export const IN_PLACE: ReplacementStrategy = {
 }
 
 /** A layer that runs an app's releases, and exists only while the app is wanted on this host. */
-export const APP: ReplacementStrategy = { ...IN_PLACE, isRemovable: true }
+export const APP: ReplacementStrategy = {
+  ...IN_PLACE,
+  isRemovable: true,
+  // This also covers an update that starts first, whose answers can arrive after its permit is released.
+  observe(layer, input) {
+    if (input.type === 'flipped' && input.isBeside !== true) layer.current = input.image
+    if (input.type === 'committed') layer.current = input.image ?? layer.current
+  },
+}
 
 /**
  * fleetd itself. A first upgrade that cannot be verified goes back to the packaged fleetd. Waiting for the network would

@@ -9,6 +9,8 @@ import type { Outcome, Reinstall, ReleaseIntent, ReplaceIntent, ReplacementInput
 export interface LayerFacts {
   readonly node: NodeId
   readonly ledger: LedgerCache
+  /** The token under which a new instance was promoted before the daemon started, if its permit was not released. */
+  readonly promotedUnder: number | undefined
   current: Digest | null
   reinstall: Reinstall | null
   health: { readonly state: Health; readonly reason: string }
@@ -22,7 +24,7 @@ export interface Status {
 
 /** How far an update had got when the daemon stopped. */
 export type Progress =
-  | { readonly type: 'switching' | 'switched' | 'committed' }
+  | { readonly type: 'switching' | 'switched' | 'committing' | 'committed' }
   /** `symptom` is absent if the intent already records the failure. */
   | { readonly type: 'failed'; readonly reason: string; readonly symptom?: Symptom }
 

@@ -3,7 +3,10 @@
 import { type CheckConfig, type RunSettings, splitHostPort } from '../../../../protocol/index.ts'
 import type { Workload } from '../workload.ts'
 
-export type PortUser = Pick<Workload, 'runtime' | 'run'>
+export interface PortUser extends Pick<Workload, 'runtime' | 'run'> {
+  /** The value of FLEET_PORT. */
+  readonly ownPort?: number | undefined
+}
 
 export interface Endpoint {
   readonly host: string
@@ -41,9 +44,9 @@ function publishedBy({ runtime, run }: PortUser): Published[] {
   })
 }
 
-/** Whether the program is configured to listen on this endpoint, by a published port or the PORT variable. */
+/** Whether the program is configured to listen on this endpoint, by a published port, PORT or FLEET_PORT. */
 export function binds(user: PortUser, { host, port }: Endpoint): boolean {
-  if (user.runtime === 'process') return user.run.env.PORT === `${port}`
+  if (user.runtime === 'process') return user.run.env.PORT === `${port}` || user.ownPort === port
   return publishedBy(user).some(each => port >= each.first && port <= each.last && overlap(each.host, host))
 }
 

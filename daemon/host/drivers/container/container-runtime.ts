@@ -4,6 +4,7 @@ import pLimit from 'p-limit'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Check, CheckShell } from '../checks/health.ts'
 import type { DataOwners } from '../data/data-owners.ts'
+import type { Colour } from '../process/colours.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ExitCause } from '../process/supervisor.ts'
 import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
@@ -35,8 +36,9 @@ export const ENGINE_FILES = ['oom']
 export const createContainerRuntime = (init: RuntimeInit): ContainerRuntime => new ContainerRuntime(init)
 
 export class ContainerRuntime implements Runtime {
-  /** The app's main container. Every release uses the same name, so the engine never runs two at once. */
-  private readonly main: Container
+  private readonly name: string
+  /** The containers of the app's instances. Each has a fixed name, so the engine never runs two of one colour. */
+  private readonly main: Readonly<Record<Colour, Container>>
   /** A directory that only the daemon can enter. */
   private readonly directory: string
   private readonly data: AppData
@@ -52,7 +54,11 @@ export class ContainerRuntime implements Runtime {
     const name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
     this.directory = join(directory, 'container')
     this.data = new AppData(host.dataDirectory(layer), join(this.directory, 'data-owner'))
-    this.main = this.container({ name, directory: this.directory, isMain: true })
+    this.name = name
+    this.main = {
+      blue: this.container({ name, directory: this.directory, isMain: true }),
+      green: this.container({ name: `${name}-green`, directory: join(this.directory, 'green'), isMain: true }),
+    }
     this.anonymous = new AnonymousVolumes(name, this.directory, this.data.path)
     this.images = new EngineImages(name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
   }
@@ -97,28 +103,33 @@ export class ContainerRuntime implements Runtime {
   async activate(instance: ProgramInstance): Promise<void> {
     containerEnvironment(instance)
     await checkSources(this.plan(instance).mounts, this.data.path)
-    const image = await this.loaded(instance)
-    accessFor(image.engine, await this.main.userOf(image, instance.run))
+    await this.accessOf(instance)
+  }
+
+  async dataOwner(instance: ProgramInstance): Promise<number | undefined> {
+    // The volumes that fleetd 0.2 left with the engine move to FLEET_DATA only once their container has stopped.
+    return this.anonymous.areHeld ? undefined : ((await this.accessOf(instance)).owner?.uid ?? process.geteuid?.())
   }
 
   async adopt(instance: ProgramInstance): Promise<void> {
     const kept = imageMounts((await readLayout(instance.slot)).volumes, this.plan(instance).mounts)
     const targets = kept.map(({ target }) => target)
-    await this.anonymous.hold(await this.engine(), targets)
+    if (instance.colour !== 'green') await this.anonymous.hold(await this.engine(), targets)
     await this.claimVolumes(instance)
   }
 
   async invocation(instance: ProgramInstance): Promise<Invocation> {
+    const { colour = 'blue' } = instance
     const { mounts, ports } = this.plan(instance)
     // Probe Docker again, because it may have restarted with different settings, such as userns-remap.
     if (this.found?.name === 'docker') this.found = await probeEngine('docker')
     const image = await this.loaded(instance)
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
     await writeIfChanged(join(this.directory, 'engine'), image.engine.name)
-    await this.anonymous.save(image.engine, instance.run.stopTimeout)
+    if (colour === 'blue') await this.anonymous.save(image.engine, instance.run.stopTimeout)
     await assertNoDataHidden(mounts, this.data.path)
     await this.claimVolumes(instance)
-    return this.main.invocation(image, instance, mounts, ports)
+    return this.main[colour].invocation(image, instance, mounts, ports)
   }
 
   /**
@@ -126,7 +137,7 @@ export class ContainerRuntime implements Runtime {
    * not change the ownership of the app's data.
    */
   oneOff(id: string, directory: string): OneOff {
-    const container = this.container({ name: `${this.main.name}-run-${id}`, directory, isMain: false })
+    const container = this.container({ name: `${this.name}-run-${id}`, directory, isMain: false })
     return {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
@@ -135,16 +146,17 @@ export class ContainerRuntime implements Runtime {
         const stopCommand = stopCommandOf(image.engine.name, container.name, instance.run.stopTimeout)
         return { ...(await container.invocation(image, instance, this.plan(instance).mounts, flags)), stopCommand }
       },
-      exitCause: () => this.exitCause(container).catch(() => undefined),
-      remove: () => this.stopped(container),
+      exitCause: () => this.exitCauseOf(container).catch(() => undefined),
+      remove: () => this.cleanUp(container),
     }
   }
 
-  async shell({ slot, image }: ProgramInstance): Promise<CheckShell> {
+  async shell({ slot, image, colour = 'blue' }: ProgramInstance): Promise<CheckShell> {
+    const { name } = this.main[colour]
     const engine = await this.engine()
-    const { probe } = new ContainerProbes(engine, this.main.name)
+    const { probe } = new ContainerProbes(engine, name)
     // Pass only FLEET_IMAGE, the image that a hook is run for. The container already has the other variables.
-    const interpreter = [engine.name, 'exec', '--env=FLEET_IMAGE', this.main.name, '/bin/sh', '-c'] as const
+    const interpreter = [engine.name, 'exec', '--env=FLEET_IMAGE', name, '/bin/sh', '-c'] as const
     return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data.path], probe }
   }
 
@@ -156,27 +168,40 @@ export class ContainerRuntime implements Runtime {
    * Stops the container with the engine's `stop` command. Signalling the client process instead would bypass the
    * image's STOPSIGNAL, and remote podman 4.4 and later would deliver the signal twice.
    */
-  async stop({ stopTimeout }: RunSettings): Promise<void> {
-    await stopContainer(await this.engine(), this.main.name, stopTimeout)
+  async stop({ stopTimeout }: RunSettings, colour: Colour = 'blue'): Promise<void> {
+    await stopContainer(await this.engine(), this.main[colour].name, stopTimeout)
   }
 
-  async exitCause(container = this.main): Promise<ExitCause | undefined> {
-    return (await container.ranOutOfMemory(await this.engine())) ? 'out-of-memory' : undefined
+  exitCause(colour: Colour = 'blue'): Promise<ExitCause | undefined> {
+    return this.exitCauseOf(this.main[colour])
   }
 
-  async stopped(container = this.main): Promise<void> {
-    const engine = await this.engineIfAny()
-    // Allow no grace period, because the program's stop timeout has already passed.
-    if (engine !== undefined) await removeContainer(engine, container.name, 0)
-    if (engine !== undefined && container === this.main)
-      await this.anonymous.save(engine, 0).catch(error => this.warnOfLeftovers(error))
-    await container.deleteFiles()
-    await container.releaseVolumes().catch(error => this.warnOfLeftovers(error))
+  stopped(colour: Colour = 'blue'): Promise<void> {
+    return this.cleanUp(this.main[colour])
   }
 
   async unload(image: Digest): Promise<void> {
     const engine = await this.engineIfAny()
     if (engine !== undefined) await this.images.unload(engine, image)
+  }
+
+  private async accessOf(instance: ProgramInstance): Promise<ReturnType<typeof accessFor>> {
+    const image = await this.loaded(instance)
+    return accessFor(image.engine, await this.main.blue.userOf(image, instance.run))
+  }
+
+  private async exitCauseOf(container: Container): Promise<ExitCause | undefined> {
+    return (await container.ranOutOfMemory(await this.engine())) ? 'out-of-memory' : undefined
+  }
+
+  private async cleanUp(container: Container): Promise<void> {
+    const engine = await this.engineIfAny()
+    // Allow no grace period, because the program's stop timeout has already passed.
+    if (engine !== undefined) await removeContainer(engine, container.name, 0)
+    if (engine !== undefined && container === this.main.blue)
+      await this.anonymous.save(engine, 0).catch(error => this.warnOfLeftovers(error))
+    await container.deleteFiles()
+    await container.releaseVolumes().catch(error => this.warnOfLeftovers(error))
   }
 
   /** The data of a layer in the host's configuration belongs to no group. */
@@ -192,8 +217,7 @@ export class ContainerRuntime implements Runtime {
     const imageVolumes: ContainerInit['imageVolumes'] = async (host, volumes, mounts) => {
       // A one-off command must not create a volume whose data is still with the main container.
       const kept = this.anonymous.areHeld ? [] : imageMounts(volumes, mounts)
-      for (const { target } of kept)
-        await this.oneFill(fillVolume, { ...host, scratch: `${this.main.name}-copy` }, target)
+      for (const { target } of kept) await this.oneFill(fillVolume, { ...host, scratch: `${this.name}-copy` }, target)
       return kept
     }
     return new Container({ ...init, data: this.data, imageVolumes })

@@ -4,13 +4,16 @@ import { type Losses, readLosses, saveLosses } from './log-losses.ts'
 import { endsMidLine, moveIndex, NEWLINE, saveIndex } from './log-segment.ts'
 import { countLines, withLog } from './log-view.ts'
 
-/** No log file grows beyond this size, in bytes. One rotated file is kept. */
+/** A log file is rotated at this size, in bytes. One rotated file is kept. */
 export const MAX_LOG_BYTES = 16 * 1024 * 1024
 /** The maximum number of entries in a log's index (3 MiB). Reaching it also rotates the log. */
 export const MAX_STAMPS = 256 * 1024
 /** Lines that are written within this time may get the same timestamp. */
 export const STAMP_INTERVAL_MS = 100
 export const LOG_MODE = 0o640
+
+export const lossNotice = (count: number): string =>
+  `fleetd: ${count === 1 ? '1 line was' : `${count} lines were`} lost here, because the log could not be written\n`
 
 /** Appends to a log, maintains its index and rotates it. Lines that cannot be written are counted and dropped. */
 export class LogWriter {
@@ -59,9 +62,7 @@ export class LogWriter {
   }
 
   private lossNotice(count: number): Buffer {
-    const lines = count === 1 ? '1 line was' : `${count} lines were`
-    const start = this.fileEndsMidLine ? '\n' : ''
-    return Buffer.from(`${start}fleetd: ${lines} lost here, because the log could not be written\n`)
+    return Buffer.from(`${this.fileEndsMidLine ? '\n' : ''}${lossNotice(count)}`)
   }
 
   private setLosses(change: Partial<Losses>): Promise<void> {

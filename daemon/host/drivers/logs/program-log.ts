@@ -1,13 +1,15 @@
 import { execFile } from 'node:child_process'
 import { constants, existsSync, openSync, realpathSync } from 'node:fs'
-import { appendFile, chown } from 'node:fs/promises'
+import { appendFile, chown, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Logger } from 'pino'
 import { type Redact, redactEnd, SECRET_CONTEXT_BYTES } from '../../../base/redaction.ts'
+import { type Colour, colouredName } from '../process/colours.ts'
 import { isWrittenDirectly, watchDirectLog } from './legacy/direct-log.ts'
 import { LOG_FILE, type LogView, withLog } from './log-view.ts'
 import { LOG_MODE } from './log-writer.ts'
+import { TRIAL_LOG } from './trial-log.ts'
 import { WriterProcess } from './writer-process.ts'
 
 export const PIPE_FILE = 'app.pipe'
@@ -32,15 +34,21 @@ export interface ProgramLog {
   close(): Promise<void>
   /** Stops supervising the log writer, and leaves both the writer and the program running. */
   release(): Promise<void>
+  /** Lets the next run write beside another instance, and keeps its own output apart (see trial-log.ts). */
+  beginTrial(): Promise<void>
+  /** Call once the other instance, or this one, has stopped. */
+  endTrial(): Promise<void>
   /** Returns the position at which the next output will be written. */
   end(): Promise<number>
-  /** Returns the last `bytes` bytes of the log, but none before position `from`. Empty if there is no log. */
+  /** Returns the last `bytes` bytes of the log, but none before position `from`. Empty if there is no log. On trial, reads the trial log. */
   tail(bytes: number, redact?: Redact, from?: number): Promise<string>
 }
 
-export function createProgramLog(directory: string, log: Logger): ProgramLog {
-  const [path, pipe] = [join(directory, LOG_FILE), join(directory, PIPE_FILE)]
-  const writer = new WriterProcess(pipe, path, log)
+export function createProgramLog(directory: string, log: Logger, colour: Colour = 'blue'): ProgramLog {
+  const path = join(directory, LOG_FILE)
+  const pipe = join(directory, colouredName(colour, PIPE_FILE))
+  const trialLog = join(directory, colouredName(colour, TRIAL_LOG))
+  const writer = new WriterProcess(pipe, path, trialLog, log)
   let stopWatching: (() => Promise<void>) | undefined
 
   const release = async (): Promise<void> => {
@@ -79,10 +87,15 @@ export function createProgramLog(directory: string, log: Logger): ProgramLog {
       else stopWatching = watchDirectLog(path, log)
     },
     end: () => withLog(path, view => view?.end ?? 0),
-    tail: (bytes, redact, from = 0) =>
-      withLog(path, view =>
+    beginTrial: () => writeFile(trialLog, '', { mode: LOG_MODE }),
+    // A read-only disk refuses even to delete a file that is not there.
+    endTrial: async () => (existsSync(trialLog) ? rm(trialLog, { force: true }) : undefined),
+    tail(bytes, redact, position = 0) {
+      const [file, from] = existsSync(trialLog) ? [trialLog, 0] : [path, position]
+      return withLog(file, view =>
         view === undefined || view.end === from ? '' : tailOf(view, Math.min(bytes, lengthAfter(view, from)), redact),
-      ),
+      )
+    },
   }
 }
 

@@ -1,4 +1,4 @@
-import { closeSync, openSync, realpathSync } from 'node:fs'
+import { closeSync, existsSync, openSync, realpathSync } from 'node:fs'
 import type { Logger } from 'pino'
 import { untilNextSecondMs } from '../../../base/every.ts'
 import { identify, isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
@@ -29,6 +29,7 @@ export class WriterProcess {
   constructor(
     private readonly pipe: string,
     private readonly logFile: string,
+    private readonly trialLog: string,
     private readonly log: Logger,
   ) {}
 
@@ -86,7 +87,8 @@ export class WriterProcess {
   private async start(pipe: string, isNewRun: boolean): Promise<ProcessIdentity | undefined> {
     const input = openSync(pipe, 'r')
     try {
-      const args = [this.logFile, ...(isNewRun ? ['--new-run'] : [])]
+      const trial = existsSync(this.trialLog) ? ['--trial', this.trialLog] : []
+      const args = [this.logFile, ...(isNewRun ? ['--new-run'] : []), ...trial]
       const child = await spawnHelper('fleetd-log-writer.js', args, { [PIPE_VARIABLE]: pipe }, [
         input,
         'ignore',

@@ -7,6 +7,7 @@ import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.t
 import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isOwnUser, isRoot, releaseAccount, withOwnId } from './accounts.ts'
+import { type Colour, colouredName } from './colours.ts'
 import { LimitGroup } from './limits.ts'
 
 /** Rethrows any error except a full or read-only disk, because the program may be able to run without writing. */
@@ -20,7 +21,8 @@ const argumentsOf = (command: RunSettings['command'] = []): string[] =>
 /** Runs the slot's program as a plain host process. Running it as another user requires fleetd to run as root. */
 export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
   const data = host.dataDirectory(layer)
-  const group = new LimitGroup(`app-${layer}`, layer)
+  const groupOf = (colour: Colour): LimitGroup => new LimitGroup(colouredName(colour, `app-${layer}`), layer)
+  const groups = { blue: groupOf('blue'), green: groupOf('green') }
 
   async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
     if (!isRoot()) return undefined
@@ -95,24 +97,27 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       await prepareData(data, account).catch(unlessUnwritable)
       return { ...context, command: argumentsOf(command), lowPorts: instance.fromRelease }
     },
+    dataOwner: async instance => (await accountOf(instance))?.uid ?? process.geteuid?.(),
     oneOff,
     shell,
     // If the limits cannot be set, start the program without them. `limitProblem` reports this to the operator.
-    limit: ({ resources }) =>
-      group
+    limit: ({ resources }, colour) =>
+      groups[colour]
         .create(resources)
         .catch(
           error =>
             void log.error({ err: error }, "cannot set the program's CPU and memory limits; starting it without them"),
         ),
     async limitProblem({ resources }, pid) {
-      const problem = await group.problem(resources)
+      const problem = await groups.blue.problem(resources)
       const isLimited = resources?.memory !== undefined || resources?.cpus !== undefined
-      if (problem !== undefined || pid === undefined || !isLimited || (await group.contains(pid))) return problem
+      if (problem !== undefined || pid === undefined || !isLimited) return problem
+      if ((await groups.blue.contains(pid)) || (await groups.green.contains(pid))) return undefined
       return `the program was started without its CPU and memory limits; see the daemon's log, and run "fleetctl restart ${layer}"`
     },
-    exitCause: async () => ((await group.ranOutOfMemory()) ? 'out-of-memory' : undefined),
-    stopped: () => group.remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),
+    exitCause: async colour => ((await groups[colour].ranOutOfMemory()) ? 'out-of-memory' : undefined),
+    stopped: colour =>
+      groups[colour].remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),
     unload: async () => undefined,
   }
 }

@@ -6,6 +6,8 @@ import { type StopMethod, stopMethodSchema } from './stop-order.ts'
 
 export { RUN_VARIABLE }
 
+export const PROGRAM_FILE = 'program.json'
+
 export type Variables = Readonly<Record<string, string>>
 
 const schema = z.object({
@@ -35,7 +37,7 @@ export interface RunDetails {
 /** Records the program's process on disk, so that a restarted daemon adopts exactly that process. */
 export interface ProgramRecord {
   /** Call before spawning the program. */
-  begin(run: string, cwd: string): Promise<void>
+  begin(run: string, cwd: string, details?: RunDetails): Promise<void>
   /** Call once the program has a pid. */
   complete(run: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
   clear(): Promise<void>
@@ -61,7 +63,7 @@ export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FIL
   return {
     last,
     name: async () => (await read(path, files))?.run,
-    begin: (run, cwd) => write({ run, cwd, process: null }),
+    begin: (run, cwd, details) => write({ run, cwd, process: null, ...details }),
     complete: (run, cwd, process, details) => write({ run, cwd, process, ...details }),
     clear: () => files.remove(path),
     async find() {

@@ -1,4 +1,6 @@
 import type { ChildProcess } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
@@ -8,8 +10,9 @@ import { type Launch, MissingProgramError, prepareSpawn } from '../../../base/sp
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
 import { timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
-import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
+import { createProgramLog, PIPE_FILE, type ProgramLog } from '../logs/program-log.ts'
 import type { ProgramState } from '../program-state.ts'
+import { type Colour, colouredName } from './colours.ts'
 import { type ProcessInfo, processInfo } from './process-table.ts'
 import type { RunDetails, Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
@@ -47,6 +50,8 @@ export interface ProgramSpec {
   invocation(): Promise<Invocation>
   /** Returns the host variables that the current run uses, to be saved in the run's record. */
   variables?(): Variables | undefined
+  /** Called before a run is adopted that was never recorded, with those of its variables that it still shows. */
+  onUnrecorded?(variables: Variables): Promise<void>
   /** Called instead of sending the stop signal, possibly repeatedly. Processes that remain afterwards are killed. */
   readonly stop?: (() => Promise<void>) | undefined
   /** Returns the cause of an unexpected exit, if known. */
@@ -54,7 +59,9 @@ export interface ProgramSpec {
 }
 
 /** A supervised program. */
-export interface Program {
+export interface Program extends Pick<ProgramLog, 'beginTrial' | 'endTrial'> {
+  /** Whether the program has ever been started in this directory, also by an earlier daemon. */
+  hasRun(): boolean
   /**
    * Adopts the program if it is still running from before a daemon restart, and starts it otherwise. A running program
    * whose working directory differs from that in `spec` is stopped and replaced.
@@ -82,6 +89,7 @@ export interface Program {
 
 interface ProgramInit {
   readonly directory: string
+  readonly colour?: Colour
   readonly files?: SparedFiles | undefined
   readonly random: Random
   readonly now: () => number
@@ -94,11 +102,11 @@ interface ProgramInit {
  * daemon. The program's pid is saved to disk, so that a restarted daemon can adopt it.
  */
 export function createProgram(init: ProgramInit): Program {
-  const { directory, log, now } = init
+  const { directory, colour = 'blue', log, now } = init
   const machine = createSupervisor(init.random)
-  const output = createProgramLog(directory, log)
+  const output = createProgramLog(directory, log, colour)
   const life = new AbortController()
-  const recovery = createRunRecovery(directory, init.files, life.signal, log)
+  const recovery = createRunRecovery(directory, colour, init.files, life.signal, log)
   const runs = new RunTracker({
     directory,
     isRunning: () => machine.view().state === 'running',
@@ -159,9 +167,13 @@ export function createProgram(init: ProgramInit): Program {
     const from = await outputFrom
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
-    const name = newRunName(directory)
-    await recovery.begin(name, next.cwd)
-    const spawned = await spawnRun(name, next, directory, output)
+    const name = newRunName(directory, colour)
+    const invocation = async (): Promise<Invocation> => {
+      const invoked = await next.invocation()
+      await recovery.begin(name, next.cwd, detailsOf(next))
+      return invoked
+    }
+    const spawned = await spawnRun(name, { ...next, invocation }, directory, output)
     if ('why' in spawned) return input({ type: 'ended', run, ...spawned })
     const { process, ended } = spawned
     const processes = runs.track(run, name, process, next.stopMethod)
@@ -196,6 +208,7 @@ export function createProgram(init: ProgramInit): Program {
   const program: Program = {
     async adoptOrStart(next, grace) {
       lastGrace = grace
+      const recorded = await recovery.variables()
       const found = await recovery.findRunning(grace, next.uid ?? process.getuid?.())
       if (found === undefined) return program.start(next)
       if (found.cwd !== next.cwd) {
@@ -204,11 +217,17 @@ export function createProgram(init: ProgramInit): Program {
       }
       spec = next
       outputFrom = Promise.resolve(found.outputFrom ?? 0)
-      if (found.variables === undefined) await recovery.recordRun(found.run, found.cwd, found.process, detailsOf(next))
+      if (recorded === undefined) {
+        if (found.variables !== undefined) await next.onUnrecorded?.(found.variables)
+        await recovery.recordRun(found.run, found.cwd, found.process, detailsOf(next))
+      }
       await output.adopt(found.process.pid)
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
     },
+    hasRun: () => existsSync(join(directory, colouredName(colour, PIPE_FILE))),
+    beginTrial: output.beginTrial,
+    endTrial: output.endTrial,
     leftoverVariables: recovery.variables,
     async endLeftover(grace, known) {
       lastGrace = grace

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { O_PATH } from '../../../../rollout/index.ts'
 import { LOG_FILE } from '../logs/log-view.ts'
 import { INHERITED_FLAG, PIPE_FILE } from '../logs/program-log.ts'
+import { type Colour, colouredName, colourOfRun } from './colours.ts'
 import { hasVariable, leadsTo, procFile } from './process-table.ts'
 
 /** The environment variable that identifies one run of a program. */
@@ -51,7 +52,9 @@ export async function isMarked(
   run: { readonly name: string; readonly directory: string },
 ): Promise<boolean> {
   if ((await targetOf(pid, MARKER_FD)).includes(markerName(run.name))) return true
-  return (await hasVariable(pid, RUN_VARIABLE, run.name)) || hasInheritedOutput(pid, run.directory)
+  return (
+    (await hasVariable(pid, RUN_VARIABLE, run.name)) || hasInheritedOutput(pid, run.directory, colourOfRun(run.name))
+  )
 }
 
 /** Returns the run and the layer that a process's marker descriptor or environment names. Any process can fake both. */
@@ -63,12 +66,12 @@ export async function markedRunOf(pid: number): Promise<{ name: string; layer: s
   return name === undefined || layer === undefined ? undefined : { name, layer }
 }
 
-/** Whether a process inherited its stdout or stderr from the program of the layer in `directory`. */
-export async function hasInheritedOutput(pid: number, directory: string): Promise<boolean> {
+/** Whether a process inherited its stdout or stderr from an instance of the layer in `directory`. */
+export async function hasInheritedOutput(pid: number, directory: string, colour: Colour): Promise<boolean> {
   const real = await realpath(directory).catch(() => directory)
   for (const fd of [1, 2]) {
     const target = await targetOf(pid, fd)
-    if (![join(real, PIPE_FILE), join(real, LOG_FILE)].includes(target)) continue
+    if (![PIPE_FILE, LOG_FILE].some(name => target === join(real, colouredName(colour, name)))) continue
     if (!(await leadsTo(pid, `fd/${fd}`, target))) continue
     // Ignore O_PATH descriptors, which any process can open without permission to the file.
     const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'

@@ -1,14 +1,21 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
-import { createProgramRecord, type ProgramRecord, type RunDetails, type Variables } from './program-record.ts'
+import { type Colour, colouredName } from './colours.ts'
+import {
+  createProgramRecord,
+  PROGRAM_FILE,
+  type ProgramRecord,
+  type RunDetails,
+  type Variables,
+} from './program-record.ts'
 import { RunProcesses } from './run-processes.ts'
 import { findUnrecordedRun } from './unrecorded-run.ts'
 
 /** Records each run on disk, and finds it again after the daemon has restarted. */
 export interface RunRecovery {
   /** Call before the run is spawned. */
-  begin(name: string, cwd: string): Promise<unknown>
+  begin(name: string, cwd: string, details: RunDetails): Promise<unknown>
   recordRun(name: string, cwd: string, process: ProcessIdentity, details?: RunDetails): Promise<void>
   /** Returns the host variables recorded for the run that an earlier daemon left running. */
   variables(): Promise<Variables | undefined>
@@ -20,11 +27,12 @@ export interface RunRecovery {
 
 export function createRunRecovery(
   directory: string,
+  colour: Colour,
   files: SparedFiles | undefined,
   signal: AbortSignal,
   log: Logger,
 ): RunRecovery {
-  const record = createProgramRecord(join(directory, 'program.json'), files)
+  const record = createProgramRecord(join(directory, colouredName(colour, PROGRAM_FILE)), files)
   /** Retries saving the current run's record. Set only after a failed save. */
   let recordAgain: (() => Promise<void>) | undefined
 
@@ -67,13 +75,13 @@ export function createRunRecovery(
   const findRunning = async (grace: number, uid?: number): ReturnType<typeof record.find> => {
     const known = await recover(grace)
     if (known !== undefined) return known
-    const found = await findUnrecordedRun(directory, await record.name(), uid)
-    if (found !== undefined) await recordRun(found.run, found.cwd, found.process)
+    const found = await findUnrecordedRun(directory, colour, await record.name(), uid)
+    if (found !== undefined) await recordRun(found.run, found.cwd, found.process, { variables: found.variables })
     return found
   }
 
   return {
-    begin: (name, cwd) => recorded(record.begin(name, cwd)),
+    begin: (name, cwd, details) => recorded(record.begin(name, cwd, details)),
     recordRun,
     variables: async () => (await record.find())?.variables,
     flush: async () => recordAgain?.(),

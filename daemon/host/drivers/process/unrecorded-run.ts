@@ -5,6 +5,7 @@ import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { sha256 } from '../../../../protocol/index.ts'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
+import { type Colour, colouredName, colourOfRun } from './colours.ts'
 import { leadsTo, listProcesses, processInfo, procFile, userOf } from './process-table.ts'
 import { hasInheritedOutput, RUN_VARIABLE } from './run-markers.ts'
 
@@ -12,7 +13,8 @@ const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)
 
 export const isRunOf = (directory: string, name: string): boolean => name.startsWith(prefixOf(directory))
 
-export const newRunName = (directory: string): string => `${prefixOf(directory)}${randomUUID()}`
+export const newRunName = (directory: string, colour: Colour = 'blue'): string =>
+  `${prefixOf(directory)}${colouredName(colour, randomUUID())}`
 
 /**
  * Finds a running program that has no record: the oldest session leader whose cwd is in one of the layer's slots and
@@ -21,9 +23,10 @@ export const newRunName = (directory: string): string => `${prefixOf(directory)}
  */
 export async function findUnrecordedRun(
   directory: string,
+  colour: Colour,
   recorded: string | undefined,
   uid: number | undefined,
-): Promise<{ process: ProcessIdentity; cwd: string; run: string } | undefined> {
+): Promise<{ process: ProcessIdentity; cwd: string; run: string; variables?: { FLEET_PORT: string } } | undefined> {
   const slots = `${await realpath(directory).catch(() => directory)}/slots/`
   const leaders = listProcesses()
     .flatMap(pid => processInfo(pid) ?? [])
@@ -35,12 +38,15 @@ export async function findUnrecordedRun(
     const names = place.slice(slots.length).split('/')
     // Compare the slots directory, because the working directory itself may have been deleted.
     if (!(await leadsTo(pid, `cwd${'/..'.repeat(names.length)}`, slots))) continue
-    if (uid !== undefined && (await userOf(pid)) !== uid && !(await hasInheritedOutput(pid, directory))) continue
+    if (uid !== undefined && (await userOf(pid)) !== uid && !(await hasInheritedOutput(pid, directory, colour)))
+      continue
     const cwd = join(directory, 'slots', names[0]!)
     const variables = (await procFile(pid, 'environ')).split('\0')
-    const variable = variables.find(each => each.startsWith(`${RUN_VARIABLE}=${prefixOf(directory)}`))
-    if (variable !== undefined && variable !== `${RUN_VARIABLE}=${recorded}`)
-      return { process: { pid, startTime }, cwd, run: variable.slice(RUN_VARIABLE.length + 1) }
+    const [run, FLEET_PORT] = [RUN_VARIABLE, 'FLEET_PORT'].map(name =>
+      variables.find(each => each.startsWith(`${name}=`))?.slice(name.length + 1),
+    )
+    if (run === undefined || run === recorded || !isRunOf(directory, run) || colourOfRun(run) !== colour) continue
+    return { process: { pid, startTime }, cwd, run, ...(FLEET_PORT && { variables: { FLEET_PORT } }) }
   }
   return undefined
 }

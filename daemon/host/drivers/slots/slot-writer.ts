@@ -37,8 +37,8 @@ export interface SlotWriter {
    * without such files and has not been current since.
    */
   mayHavePrivateFiles(image: Digest): boolean
-  /** Replaces the files that the current slot shares by hard link with private copies. */
-  unshare(): Promise<void>
+  /** Replaces the files that a slot shares by hard link with private copies. The default is the current slot. */
+  unshare(slot?: string): Promise<void>
   /** Empties every slot but the current one. */
   clearOthers(): Promise<void>
 }
@@ -149,9 +149,8 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       return slot === undefined || !sealedPublic.has(slot) || table.state.slots[slot]?.since !== undefined
     },
 
-    async unshare() {
-      const slot = table.state.current
-      if (slot === null || table.state.slots[slot]?.sharedAt === undefined) return
+    async unshare(slot = table.state.current ?? undefined) {
+      if (slot === undefined || table.state.slots[slot]?.sharedAt === undefined) return
       await unshare(path(slot))
       await table.markUnshared(slot)
     },

@@ -24,6 +24,8 @@ export interface Slots extends SlotWriter {
   find(image: Digest): string | undefined
   /** The directory of the slot that holds the image, preferring an untainted slot. */
   directoryOf(image: Digest): string | undefined
+  /** Describes a slot that holds an image. */
+  at(slot: string): { readonly slot: string; readonly digest: Digest; readonly directory: string } | undefined
   /** Sets the taints of the current slot. Resolves once they are on disk. */
   changeTaints(change: (taints: readonly Taint[]) => readonly Taint[]): Promise<void>
   list(): readonly SlotInfo[]
@@ -38,6 +40,10 @@ export function createSlots(directory: string, keep: () => number, files: Spared
     directoryOf(image) {
       const slot = table.find(image)
       return slot === undefined ? undefined : table.path(slot)
+    },
+    at(slot) {
+      const digest = table.held(slot)
+      return digest && { slot, digest, directory: table.path(slot) }
     },
     current() {
       const { slots, current, previous } = table.state

@@ -135,9 +135,9 @@ test('rejects an undefined variable in run.env unless the app is a container', a
 })
 
 test.each([
-  ['${FLEET_TAG_PORT}', true, "a service's port cannot use a FLEET_ variable"],
-  ['${FLEET_TAG_PORT}', undefined, "a service's port cannot use a FLEET_ variable"],
-  ['$TAGGED', true, "a service's port cannot use a FLEET_ variable"],
+  ['${FLEET_TAG_PORT}', true, 'or ${FLEET_PORT}; no other FLEET_ variable'],
+  ['${FLEET_TAG_PORT}', undefined, 'or ${FLEET_PORT}; no other FLEET_ variable'],
+  ['$TAGGED', true, 'or ${FLEET_PORT}; no other FLEET_ variable'],
   ['${PORT}', false, 'only with "interpolate: true"'],
   ['$OTHER', undefined, 'only with "interpolate: true"'],
 ])(

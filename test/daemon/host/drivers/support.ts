@@ -5,7 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pino from 'pino'
 import * as z from 'zod'
-import { createDriver, type Driver, layerSchema, type ProgramHost } from '../../../../daemon/host/drivers/index.ts'
+import {
+  createDriver,
+  type Driver,
+  FreePorts,
+  layerSchema,
+  type ProgramHost,
+} from '../../../../daemon/host/drivers/index.ts'
 import { createOwnUsers } from '../../../../daemon/host/drivers/process/own-users.ts'
 import { type Digest, generateKeyPair, nodeIdOf, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { unseal } from '../../../../rollout/images/slot/seal.ts'
@@ -94,6 +100,7 @@ export const hostIn = (directory: string): ProgramHost => ({
   manifestOf: () => undefined,
   releaseUsers: undefined,
   ownUsers: createOwnUsers(directory),
+  freePorts: new FreePorts(),
   secrets: { resolve: async () => ({}), redact: text => text },
 })
 

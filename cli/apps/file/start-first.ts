@@ -1,0 +1,73 @@
+// Checks that two instances of an app can run side by side, and that fleetd can tell them apart.
+import { type RunSettings, settings, splitHostPort } from '../../../protocol/index.ts'
+
+const { OWN_PORT, PORT_VARIABLE } = settings
+
+type Run = Pick<RunSettings, 'services' | 'ports' | 'checks' | 'env'> & { readonly secrets: readonly string[] }
+
+export interface RunProblem {
+  /** The key below `run`. */
+  readonly path: readonly PropertyKey[]
+  readonly message: string
+}
+
+const THIS_HOST = /^(127\.[\d.]+|localhost|\[?::1?\]?|0\.0\.0\.0|\$\{FLEET_ADDRESS\})$/i
+const BOTH = 'with "order: start-first", the old and the new instance run side by side'
+
+const definesPortVariable = ({ env, secrets }: Pick<Run, 'env' | 'secrets'>): boolean =>
+  Object.hasOwn(env, PORT_VARIABLE) || secrets.includes(PORT_VARIABLE)
+
+/**
+ * Whether the host must choose FLEET_PORT. A shell command names it without braces. A file from before fleetd had the
+ * variable may define it itself.
+ */
+export const usesFleetPort = (run: Pick<Run, 'env' | 'secrets'>, written: unknown): boolean =>
+  !definesPortVariable(run) && /\$\{?FLEET_PORT\b/.test(JSON.stringify(written))
+
+export function portVariableProblems(run: Run): RunProblem[] {
+  if (!definesPortVariable(run) || !JSON.stringify(run).includes(OWN_PORT)) return []
+  const path = run.secrets.includes(PORT_VARIABLE) ? ['secrets'] : ['env', PORT_VARIABLE]
+  return [{ path, message: `the host chooses ${OWN_PORT}, so it cannot be set here; remove it, or use another name` }]
+}
+
+export function startFirstProblems(run: Run): RunProblem[] {
+  const services = Object.entries(run.services)
+  const problems: RunProblem[] = [
+    ...services
+      .filter(([, { port }]) => port !== OWN_PORT)
+      .map(([name]) => ({
+        path: ['services', name, 'port'],
+        message: `${BOTH}, so each needs a port of its own; write ${OWN_PORT} here, and listen on that port`,
+      })),
+    ...run.ports.flatMap((mapping, at) =>
+      isFixed(mapping)
+        ? { path: ['ports', at], message: `${BOTH}, so only one could publish this port; publish ${OWN_PORT} instead` }
+        : [],
+    ),
+  ]
+  const checks = [...run.checks, ...services.flatMap(([, { checks }]) => checks)]
+  const reachesOwnPort = checks.some(({ http, tcp, exec }) => (http ?? tcp ?? exec)!.includes(PORT_VARIABLE))
+  const fixed = run.checks.findIndex(isOnThisHost)
+  if (fixed >= 0 && !reachesOwnPort)
+    problems.push({
+      path: ['checks', fixed],
+      message: `${BOTH}, so the old one would answer this check; listen on ${OWN_PORT}, and check that port`,
+    })
+  if (services.length > 0 && checks.length === 0)
+    problems.push({
+      path: ['services'],
+      message: `with "order: start-first", a check must tell when the new instance can take the traffic; add one to run.checks, such as "http: http://127.0.0.1:${OWN_PORT}/"`,
+    })
+  return problems
+}
+
+/** Whether a port mapping names the host's port. */
+const isFixed = (mapping: string): boolean =>
+  /[^:]:[\d-]+(\/\w+)?$/.test(mapping) && !settings.publishesOwnPort(mapping)
+
+function isOnThisHost({ http, tcp }: RunSettings['checks'][number]): boolean {
+  const host = tcp === undefined ? /^\w+:\/\/(?:[^/@]*@)?(\[.*?\]|[^:/?#]*)/.exec(http ?? '')?.[1] : hostOf(tcp)
+  return THIS_HOST.test(host ?? '')
+}
+
+const hostOf = (address: string): string => splitHostPort(address)?.host ?? address.replace(/:[^:]*$/, '')

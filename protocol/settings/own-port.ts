@@ -1,0 +1,16 @@
+import * as z from 'zod'
+import { port } from '../statements/member.ts'
+
+/** The variable that holds the free port that a host chooses for each instance of an app. */
+export const PORT_VARIABLE = 'FLEET_PORT'
+export const OWN_PORT = '${FLEET_PORT}'
+
+/** A service's port in a release. */
+export const releasePort = z.union([port, z.literal(OWN_PORT)], {
+  error: ({ input }) => (input === undefined ? 'it is required' : `expected a port from 1 to 65535, or ${OWN_PORT}`),
+})
+
+/** Whether a container's port mapping publishes only the instance's own port on the host. */
+export const publishesOwnPort = (mapping: string): boolean => /(^|:)\$\{FLEET_PORT\}:\d+(\/\w+)?$/.test(mapping)
+
+export const rolloutOrder = z.enum(['stop-first', 'start-first'])

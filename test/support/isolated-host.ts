@@ -1,0 +1,40 @@
+// A host with its own network, /etc and /run, on which the real resolver and ingress can take their usual addresses.
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { ability, type Need } from './needs.ts'
+
+const ROOT = join(import.meta.dirname, '../..')
+
+export const ISOLATED_HOST_NEEDS: readonly Need[] = [
+  ...['root', 'ip', 'nsenter', 'perl'],
+  ability('network and mount namespaces', 'unshare --net --mount true'),
+]
+
+const START = `
+  ip link set lo up
+  mkdir "$0/upper" "$0/work"
+  mount -t overlay overlay -o "lowerdir=/etc,upperdir=$0/upper,workdir=$0/work" /etc
+  mount -t tmpfs -o mode=755 tmpfs /run
+  echo ready
+  exec cat`
+
+/** `within` is a command prefix that enters the host. The host ends with this process. */
+export async function startIsolatedHost(directory: string): Promise<{ within: string[]; close(): void }> {
+  mkdirSync(directory, { recursive: true })
+  const holder = spawn('unshare', ['--net', '--mount', 'sh', '-ec', START, directory], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  })
+  await once(holder.stdout, 'data')
+  return { within: ['nsenter', `--target=${holder.pid}`, '--net', '--mount'], close: () => void holder.kill() }
+}
+
+export const spawnWithin = ([program, ...prefix]: readonly string[], ...command: string[]): ChildProcess =>
+  spawn(program!, [...prefix, ...command], { stdio: ['pipe', 'pipe', 'inherit'] })
+
+/** Starts fleetd-resolver for the daemon at `socket`. The host must have its own /etc. */
+export function startResolver(within: readonly string[], socket: string): ChildProcess {
+  execFileSync(within[0]!, [...within.slice(1), 'perl', join(ROOT, 'packaging/debian/share/resolver-interface'), 'add'])
+  return spawnWithin(within, process.execPath, join(ROOT, 'dist/fleetd-resolver.js'), socket)
+}
