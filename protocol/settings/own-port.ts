@@ -11,6 +11,7 @@ export const releasePort = z.union([port, z.literal(OWN_PORT)], {
 })
 
 /** Whether a container's port mapping publishes only the instance's own port on the host. */
-export const publishesOwnPort = (mapping: string): boolean => /(^|:)\$\{FLEET_PORT\}:\d+(\/\w+)?$/.test(mapping)
+export const publishesOwnPort = (mapping: string): boolean =>
+  /^(([\d.]+|\[[\da-f:]+\]|\$\{FLEET_ADDRESS\}):)?\$\{FLEET_PORT\}:\d+(\/\w+)?$/i.test(mapping)
 
 export const rolloutOrder = z.enum(['stop-first', 'start-first'])

@@ -42,9 +42,12 @@ export type Stage =
       halfDoneAt?: Millis
     }
   | Verifying
-  /** The new instance is verified. The old one rereads the permit, and then drains. */
+  /** The new host is verified. The old one rereads the permit, and then drains. */
   | { readonly at: 'handing-over'; readonly intent: ReplaceIntent; drains: boolean }
-  | { readonly at: 'committing'; readonly intent: ReplaceIntent }
+  /** The new instance is verified and has the traffic. The old one's clients get the time to notice. */
+  | { readonly at: 'draining-old'; readonly intent: ReplaceIntent; readonly verified: Verifying }
+  /** `verified` is set while the verification can still be taken up again. */
+  | { readonly at: 'committing'; readonly intent: ReplaceIntent; readonly verified?: Verifying | undefined }
   /** The update was cancelled, and the layer returns to service. */
   | { readonly at: 'undraining'; readonly intent: ReplaceIntent; readonly reason: string }
   /** The update failed, and the layer returns to the previous image. */

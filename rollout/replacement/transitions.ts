@@ -342,11 +342,25 @@ export const STAGES: { readonly [At in Stage['at']]: Row<StageAt<At>> } = {
     leaving: leave,
   },
 
+  // Stopping the old instance disrupts nothing, so this needs no quorum.
+  'draining-old': {
+    enter(m, { intent }): undefined {
+      m.effects.push({ type: 'drain', image: intent.to })
+      setStatus(m, 'draining', 'the new instance has the traffic; draining the old one')
+    },
+    drained: finish,
+    health: (m, { verified }) => (m.health.state === 'passing' ? undefined : verifyAgain(m, verified)),
+    ledger: (m, { intent, verified }) => (isReversed(m, intent) ? verified : undefined),
+    leaving: leave,
+  },
+
   committing: {
     enter: m => void m.effects.push({ type: 'commit' }),
     committed: finish,
-    'commit-failed': (m, { intent }, { reason, isUnhealthy }) =>
-      isUnhealthy ? verify(m, intent) : retryLater(m, 'verifying', `${m.strategy.wording.commitFailed}: ${reason}`),
+    'commit-failed': (m, { verified }, { reason, isUnhealthy }) =>
+      isUnhealthy && verified !== undefined
+        ? verifyAgain(m, verified)
+        : retryLater(m, 'verifying', `${m.strategy.wording.commitFailed}: ${reason}`),
     leaving: leave,
   },
 
@@ -538,6 +552,16 @@ function verify({ now, health }: ReplacementState, intent: ReplaceIntent, awaits
   return { at: 'verifying', intent, flippedAt: now, healthySince, confirm: 'not-yet', awaitsContact }
 }
 
+/** Keeps the deadline and the count of exits, or a program that always fails just after `minHealthy` would never fail. */
+function verifyAgain({ now, health }: ReplacementState, earlier: Verifying): Stage {
+  const isPassing = health.state === 'passing'
+  const relapse = isPassing ? 'the new instance lost the traffic' : health.reason
+  return { ...earlier, healthySince: isPassing ? now : null, confirm: 'not-yet', contact: undefined, relapse }
+}
+
+const isReversed = ({ ledger: { app } }: ReplacementState, { plan, kind }: ReplaceIntent): boolean =>
+  app?.plan === plan && activePhase(app) === 'reversing' && kind === 'replace'
+
 const isOverdue = ({ now }: ReplacementState, { flippedAt, intent }: Verifying): boolean =>
   now - flippedAt >= intent.deadline
 
@@ -546,8 +570,7 @@ function judge(m: ReplacementState, stage: Verifying): Next {
   const { intent } = stage
   const { app } = m.ledger
   const hasOtherPlan = app !== null && app.plan !== intent.plan
-  if (app?.plan === intent.plan && activePhase(app) === 'reversing' && intent.kind === 'replace')
-    return revert(m, blame(intent, 'rollout-reversed', m.now), 'the rollout is rolling back')
+  if (isReversed(m, intent)) return revert(m, blame(intent, 'rollout-reversed', m.now), 'the rollout is rolling back')
   if (app?.plan === intent.plan && app.stopped && intent.from === null)
     return release(m, intent, 'skipped', 'the rollout failed on another host')
   if (stage.awaitsContact && (isLocalToken(intent.token) ? hasOtherPlan : isSuperseded(m, intent)))
@@ -576,11 +599,17 @@ function missDeadline(m: ReplacementState, stage: Verifying): Next {
 }
 
 /** Goes on to the strategy's next stage for a verified image, or reports the success. */
-function finish(m: ReplacementState, { at, intent }: StageAt<'verifying' | 'handing-over' | 'committing'>): Stage {
+function finish(
+  m: ReplacementState,
+  stage: StageAt<'verifying' | 'handing-over' | 'draining-old' | 'committing'>,
+): Stage {
+  const { at, intent } = stage
   const { finalStages } = m.strategy
   const next = finalStages[at === 'verifying' ? 0 : finalStages.indexOf(at) + 1]
   if (next === undefined) return succeed(m, intent)
-  return next === 'handing-over' ? { at: next, intent, drains: false } : { at: next, intent }
+  if (next === 'handing-over') return { at: next, intent, drains: false }
+  if (next === 'draining-old') return { at: next, intent, verified: stage as Verifying }
+  return { at: next, intent, verified: stage.at === 'draining-old' ? stage.verified : undefined }
 }
 
 function succeed(m: ReplacementState, intent: ReplaceIntent): Stage {

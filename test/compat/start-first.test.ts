@@ -45,3 +45,7 @@ test('a release starts beside a program that fleetd 0.3 started, and shares its 
   expect(host.log()).toContain('starting the new instance beside the old one')
   expect((await host.ctl('logs', 'shop')).stdout).toMatch(/v1 started\n.*v2 started\n$/)
 })
+
+test('fleetd 0.3 then refuses the data directory, whose saved settings it would misread', async () => {
+  await expect(host.restart({ program: V0_3.fleetd })).rejects.toThrow('written by a newer fleetd')
+})

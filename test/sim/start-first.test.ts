@@ -4,14 +4,14 @@ import { seedCount } from './seeds.ts'
 import { type Behaviour, PLANTED_FAULTS, type Rules, World } from './start-first/world.ts'
 
 const [v1, v2] = [image('v1'), image('v2')]
-const BEHAVIOURS: readonly Behaviour[] = ['good', 'never-healthy', 'relapses']
+const BEHAVIOURS: readonly Behaviour[] = ['good', 'never-healthy', 'relapses', 'flaps']
 
-/** Rolls v2 out under two minutes of faults, during which one rollout in four is undone. */
+/** Rolls v2 out under two minutes of faults, during which one rollout in five is undone. */
 function simulate(seed: number, rules?: Rules) {
   const behaviour = BEHAVIOURS[seed % BEHAVIOURS.length]!
   const world = new World(seed, v1, each => (each === v2 ? behaviour : 'good'), rules)
   const originals = world.hosts.map(({ current }) => current)
-  const isUndone = seed % 4 === 0
+  const isUndone = seed % 5 === 0
   world.submit({ image: v2, maxUnavailable: 1 + world.random.int(2) })
   world.faultRate = world.random.int(3) * 0.03
   if (isUndone) world.after(world.random.int(30_000), () => world.act({ type: 'undo', reason: '', now: world.now }))

@@ -90,7 +90,7 @@ export function variableHint(path: Path, value: unknown): string | undefined {
   const key = path.join('.')
   if (SERVICE_PORT.test(key))
     return /\$\{?FLEET_/.test(value)
-      ? 'no other FLEET_ variable can be used here'
+      ? 'other FLEET_ variables differ between hosts'
       : 'a variable of run.env is replaced only with "interpolate: true"'
   if (INTERPOLATED.test(key) || MAY_HOLD_VARIABLES.test(key)) return undefined
   return 'this setting takes no variables, so write the value itself'

@@ -45,12 +45,17 @@ export function startFirstProblems(run: Run): RunProblem[] {
         : [],
     ),
   ]
-  const checks = [...run.checks, ...services.flatMap(([, { checks }]) => checks)]
+  const checks = [
+    ...run.checks.map((check, at) => ({ ...check, path: ['checks', at] })),
+    ...services.flatMap(([name, { checks }]) =>
+      checks.map((check, at) => ({ ...check, path: ['services', name, 'checks', at] })),
+    ),
+  ]
   const reachesOwnPort = checks.some(({ http, tcp, exec }) => (http ?? tcp ?? exec)!.includes(PORT_VARIABLE))
-  const fixed = run.checks.findIndex(isOnThisHost)
-  if (fixed >= 0 && !reachesOwnPort)
+  const fixed = checks.find(isOnThisHost)
+  if (fixed !== undefined && !reachesOwnPort)
     problems.push({
-      path: ['checks', fixed],
+      path: fixed.path,
       message: `${BOTH}, so the old one would answer this check; listen on ${OWN_PORT}, and check that port`,
     })
   if (services.length > 0 && checks.length === 0)

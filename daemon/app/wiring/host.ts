@@ -144,6 +144,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     ports,
     usableAddresses: () => usableAddresses(config),
     dataOwners,
+    forbidDowngrade: () => dataDir.forbidDowngrade('0.3'),
   }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
   const memory: MemoryLimits = createMemoryLimits({

@@ -11,6 +11,7 @@ import { heal, reportShortfall } from './heal.ts'
 import {
   ACCEPTS_RELEASES,
   forbidDowngrade,
+  type OldRelease,
   openAcceptsReleases,
   openIdentity,
   readFormat,
@@ -53,7 +54,7 @@ export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'
   /** The default value of the `releases` setting. */
   readonly acceptsReleases: boolean
   /** Makes fleetd 0.1 and 0.2 refuse this directory. */
-  forbidDowngrade(): Promise<void>
+  forbidDowngrade(release: OldRelease): Promise<void>
   /** Waits for pending writes and releases the lock. */
   close(): Promise<void>
 }
@@ -110,7 +111,7 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
       readFile: files.readFile,
       writeDurably: files.writeDurably,
       ...createStores(files, root),
-      forbidDowngrade: () => forbidDowngrade(path),
+      forbidDowngrade: release => forbidDowngrade(path, release),
       async close() {
         await files.close()
         await database.close()

@@ -11,12 +11,18 @@ import { FOLDERS } from './stores.ts'
 /** The format version of a newly created data directory. */
 export const FORMAT = 1
 /**
- * The format version for a directory with state that fleetd 0.1 and 0.2 would ignore. It exists only to make those
- * older daemons refuse to open the directory; the layout is the same as in format 1.
+ * The format that makes a release of fleetd, and all before it, refuse to open a directory with state that they would
+ * ignore. The layout is the same as in format 1.
  */
-const NEWEST_FORMAT = 2
+const REFUSED_BY = { '0.2': 2, '0.3': 3 } as const
+const NEWEST_FORMAT = REFUSED_BY['0.3']
 
-export const forbidDowngrade = (path: string): Promise<void> => writeDurably(join(path, 'format'), `${NEWEST_FORMAT}\n`)
+export type OldRelease = keyof typeof REFUSED_BY
+
+export async function forbidDowngrade(path: string, release: OldRelease): Promise<void> {
+  const format = REFUSED_BY[release]
+  if (((await readFormat(path)) ?? FORMAT) < format) await writeDurably(join(path, 'format'), `${format}\n`)
+}
 
 /**
  * A marker file in data directories created by a fleetd that supports app releases. Without it, a host refuses releases

@@ -270,6 +270,7 @@ export function createBaseDriver(
     remove: signal =>
       inTurn(signal, async () => {
         if (runner.remove === undefined) throw notRemovable(layer)
+        await overlap?.end(signal)
         await runner.remove(() => drainForRemoval(signal), signal)
       }),
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),

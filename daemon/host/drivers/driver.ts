@@ -57,6 +57,8 @@ export interface ReleasedService extends Omit<RunSettings['services'][string], '
 export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   /** The services of the instance that gets a release's traffic. */
   readonly services: readonly ReleasedService[]
+  /** The FLEET_PORT of each instance. */
+  readonly ownPorts: readonly number[]
   /** True if the settings come from a release instead of the host's configuration. */
   readonly fromRelease: boolean
   /** True if the configured run settings differ from the active ones. The next rollout or restart applies them. */
@@ -82,6 +84,7 @@ export const fixedSettings = ({
   maxAge,
   unit,
   services: [],
+  ownPorts: [],
   fromRelease: false,
   changed: false,
   undeployed: false,
@@ -175,7 +178,7 @@ export interface DriverSteps {
   readonly system?: SystemSteps | undefined
   /** Present only if the layer runs releases. */
   readonly tasks?: Tasks | undefined
-  /** Present only if the layer runs releases. */
+  /** Present only if fleetd runs the layer's program. */
   readonly overlap?: OverlapSteps | undefined
   /** Present only if fleetd runs the layer's program. */
   readonly data?: DataSteps | undefined

@@ -17,24 +17,33 @@ export interface PortRequest {
 export class FreePorts {
   private readonly held = new Map<string, number>()
 
-  /** Records the port of an instance that an earlier daemon started. */
-  keep(holder: string, port: number): number {
+  /**
+   * Records the port of an instance that an earlier daemon started. Returns false if that daemon cannot have chosen it,
+   * since the number may come from the app's environment.
+   */
+  keep(holder: string, port: number): boolean {
+    const isHeld = [...this.held].some(([other, held]) => other !== holder && held === port)
+    if (!Number.isInteger(port) || port < FREE_PORTS.first || port > FREE_PORTS.last || isHeld) return false
     this.held.set(holder, port)
-    return port
+    return true
   }
 
   async take({ holder, preferred, isClaimed }: PortRequest): Promise<number> {
     const taken = new Set([...(await tcpListeners()), ...(await udpListeners())].map(({ port }) => port))
     for (const [other, port] of this.held) if (other !== holder || port !== preferred) taken.add(port)
     const isFree = (port: number): boolean => !taken.has(port) && isClaimed?.(port) !== true
-    if (preferred !== undefined && isFree(preferred)) return this.keep(holder, preferred)
+    const give = (port: number): number => {
+      this.held.set(holder, port)
+      return port
+    }
+    if (preferred !== undefined && isFree(preferred)) return give(preferred)
     const { first, last } = FREE_PORTS
     const count = last - first + 1
     // A random start makes it unlikely that a client with an old answer reaches another app.
     const start = Math.floor(Math.random() * count)
     for (let step = 0; step < count; step++) {
       const port = first + ((start + step) % count)
-      if (isFree(port)) return this.keep(holder, port)
+      if (isFree(port)) return give(port)
     }
     throw new FleetError('unavailable', `cannot choose FLEET_PORT: every port from ${first} to ${last} is in use`)
   }

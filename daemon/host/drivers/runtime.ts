@@ -25,6 +25,8 @@ export interface ProgramHost {
   dataDirectory(layer: string): string
   /** Absent in standby, where only the installed programs start. */
   readonly dataOwners?: DataOwners
+  /** Makes fleetd 0.3 refuse the data directory. Absent in standby. */
+  forbidDowngrade?(): Promise<void>
   manifestOf(image: Digest): Manifest | undefined
   /** The users that releases may run as. If undefined, any user without root-equivalent privileges is allowed. */
   readonly releaseUsers: readonly string[] | undefined

@@ -28,7 +28,7 @@ export interface Observation {
   /** Identifies the running release and its settings. Undefined if the app is not deployed here, which ends its claims. */
   readonly version: string | undefined
   readonly listening: readonly PortRange[]
-  /** A container's ports. They were checked before the container started, so they are always claimed. */
+  /** A container's ports, and FLEET_PORT. They were checked before the app started, so they are always claimed. */
   readonly published: readonly PortRange[]
   readonly declared: readonly PortRange[]
   /** Whether this version has been healthy for long enough to have opened all its ports. */

@@ -106,7 +106,7 @@ export class HandoverStore {
         )
       // Forbid downgrades: an older daemon would not know that `heir` is now the first voter, and would still
       // create the ledgers of new groups itself.
-      await this.#disk.forbidDowngrade()
+      await this.#disk.forbidDowngrade('0.2')
       await this.#save([...chain, next])
     })
   }

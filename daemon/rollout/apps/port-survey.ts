@@ -39,7 +39,10 @@ export function createPortSurvey(apps: HostApps, isolation: AppIsolation): () =>
         isHealthy: driver.health().health === 'passing',
         mayTake: isolation.coDeployed(name, digest),
         declared: [...declaredPorts(run ?? { checks, ports: [], services: {} }), ...servicePorts(name)],
-        published: workload?.runtime === 'container' ? run!.ports.flatMap(fixedPorts) : [],
+        published: [
+          ...(workload?.runtime === 'container' ? run!.ports.flatMap(fixedPorts) : []),
+          ...driver.settings().ownPorts.flatMap(port => ['tcp', 'udp'].map(protocol => rangeOf({ port, protocol }))),
+        ],
         isExternal: driver.pids === undefined,
         pids: async () => (workload?.runtime === 'process' ? driver.pids!() : []),
       })

@@ -69,14 +69,16 @@ export function createPreflight(
   async function verifyOrder(layer: string, release: Release, { run, runtime }: Workload): Promise<string[]> {
     const old = run.order === 'start-first' ? await runningWorkload(init, layer) : undefined
     if (old === undefined || old.runtime === 'nothing') return []
-    if (isRoot() && (old.run.user !== run.user || old.runtime !== runtime))
-      return [`if this release runs as another user, ${layer} stops first this once, because FLEET_DATA has one owner`]
     const running = layers.all.flatMap(each => {
       const { layer, digest } = each.status()
       return (digest === null || layer in config.layers ? undefined : host.manifestOf(digest)?.release) ?? []
     })
     const shortage = lackOfRoom(release, running, memoryForReleases(config.layers))
-    return shortage === undefined ? [] : refuse(shortage)
+    if (shortage !== undefined) refuse(shortage)
+    const mayChangeUser = isRoot() && (old.run.user !== run.user || old.runtime !== runtime)
+    return mayChangeUser
+      ? [`if this release runs as another user, this update uses stop-first, because FLEET_DATA has one owner`]
+      : []
   }
 
   function verifyServices(layer: string, names: readonly string[]): void {

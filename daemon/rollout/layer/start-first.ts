@@ -1,4 +1,5 @@
 import { toFleetError } from '../../../protocol/index.ts'
+import type { Intent } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { flipFailure, type OverlapSteps } from '../../host/drivers/index.ts'
 import { type Activation, type ActivationParts, EVIDENCE_TIMEOUT_MS, flipOptions, lateFlip } from './activate.ts'
@@ -13,6 +14,8 @@ export function createStartFirst(
   signal: AbortSignal,
 ): Pick<Activation, 'flip' | 'drain' | 'undrain' | 'commit'> {
   const { driver } = init
+  /** The audit log learns of this promotion when the layer starts. */
+  const promotedBeforeStart = overlap.promotedUnder()
   return {
     async flip(image, actBy) {
       const late = lateFlip(init, image, actBy)
@@ -43,13 +46,12 @@ export function createStartFirst(
       }
     },
     async commit() {
-      const { digest: from = null, taints, slot } = driver.current()
-      const image = overlap.candidate() ?? from!
-      const isCandidate = overlap.candidate() !== undefined
+      const { taints, slot } = driver.current()
+      const { from, to: image, token } = shared.intent as Extract<Intent, { act: 'replace' }>
       try {
         if (!(await overlap.promote(signal, flipOptions(init, shared, image, signal))))
           return { type: 'commit-failed', reason: 'the new instance is no longer healthy', isUnhealthy: true }
-        if (isCandidate) audit.flipped(image, from)
+        if (token !== promotedBeforeStart) audit.flipped(image, from)
         if (driver.current().slot !== slot) audit.untainted(taints)
         onFlipped()
         return { type: 'committed', image }

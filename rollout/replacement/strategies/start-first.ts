@@ -9,7 +9,7 @@ import type { ReplacementStrategy } from './strategy.ts'
 export const START_FIRST: ReplacementStrategy = {
   ...APP,
   firstStage: 'rereading',
-  finalStages: ['handing-over', 'committing'],
+  finalStages: ['draining-old', 'committing'],
   wording: {
     ...APP.wording,
     // One of the instances always serves, so the layer must not count as down.

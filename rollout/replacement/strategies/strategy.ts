@@ -45,7 +45,7 @@ export interface ReplacementStrategy {
   /** The first stage under the permit. An old instance that serves while the new one starts is not drained first. */
   readonly firstStage: 'draining' | 'rereading'
   /** The stages, in order, between the new image's verification and the permit's release. */
-  readonly finalStages: readonly ('handing-over' | 'committing')[]
+  readonly finalStages: readonly ('handing-over' | 'draining-old' | 'committing')[]
   /** The stage after a successful update's permit is released. */
   readonly afterSuccess: 'idle' | 'retiring'
   /** What the host runs while the layer has no image. */

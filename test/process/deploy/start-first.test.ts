@@ -162,7 +162,7 @@ describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([k
     await expectAnswers(['v1', 'v3'], async () => {
       expectExit(await release('v3', 10, '60s', '--detach'), 0)
       await killAt('holds permit', 'starting the new instance', 'waiting for the new instance')
-      await killAt('the new instance gets the traffic', 'handing over', 'replacement has taken over', 'hook drain')
+      await killAt('the new instance gets the traffic', 'draining the old one', 'hook drain')
       await killAt('releasing permit')
       await untilPhase('done')
     })

@@ -20,13 +20,15 @@ import { attempt, ledgerWith, view } from '../../rollout/ledger/formats.ts'
 import { planFor } from '../../rollout/replacement/world.ts'
 import { createAgenda } from '../heap.ts'
 
-/** `relapses` is healthy for a moment, which may end at any step of the update. */
-export type Behaviour = 'good' | 'never-healthy' | 'relapses'
+/** `relapses` is healthy for a moment, which may end at any step of the update. `flaps` does that again and again. */
+export type Behaviour = 'good' | 'never-healthy' | 'relapses' | 'flaps'
 
 interface Instance {
   readonly image: Digest
   readonly healthyFrom: number
   readonly healthyUntil: number
+  /** The time after which it is healthy again, for as long as before. */
+  readonly period?: number
 }
 
 export interface Rules {
@@ -164,8 +166,9 @@ class Host {
       world.violations.add('the traffic goes to a failing instance beside a healthy one')
   }
 
-  private healthOf({ healthyFrom, healthyUntil }: Instance) {
-    return this.world.now >= healthyFrom && this.world.now < healthyUntil ? 'passing' : 'failing'
+  private healthOf({ healthyFrom, healthyUntil, period = Number.POSITIVE_INFINITY }: Instance) {
+    const elapsed = this.world.now - healthyFrom
+    return elapsed >= 0 && elapsed % period < healthyUntil - healthyFrom ? 'passing' : 'failing'
   }
 
   private reportHealth(): void {
@@ -200,9 +203,28 @@ class Host {
     const behaviour = behaviourOf(image)
     const healthyFrom = behaviour === 'never-healthy' ? Number.POSITIVE_INFINITY : now + random.int(10_000)
     const healthyUntil = behaviour === 'relapses' ? healthyFrom + 1 + random.int(4_000) : Number.POSITIVE_INFINITY
-    this.overlap = { phase: 'trial', old: this.current, next: { image, healthyFrom, healthyUntil } }
+    // A release that flaps outlasts `minHealthy`, but not the drain that follows.
+    const flapping = behaviour === 'flaps' && { healthyUntil: healthyFrom + 2_500, period: 3_000 }
+    const next = { image, healthyFrom, healthyUntil, ...flapping }
+    this.overlap = { phase: 'trial', old: this.current, next }
+    const flap = (): void => {
+      this.reportHealth()
+      if (this.overlap?.next === next) this.world.after(500, flap)
+    }
+    if (flapping) this.world.after(healthyFrom - now, flap)
     for (const at of [healthyFrom, healthyUntil].filter(Number.isFinite))
       this.world.after(at - now, () => this.reportHealth())
+  }
+
+  /** Ends when the traffic has not moved for the drain time. */
+  private drainOld(): void {
+    const { machine, world, overlap } = this
+    const isSteady = overlap?.next.period === undefined
+    if (isSteady)
+      world.after(
+        2_000,
+        () => this.machine === machine && this.later(1, () => ({ type: 'drained', answer: 'ok', reason: '' })),
+      )
   }
 
   private commit(): ReplacementInput | undefined {
@@ -267,7 +289,7 @@ class Host {
         })
       case 'drain':
         if (this.overlap === undefined) world.violations.add('N2: an instance is drained before it has a successor')
-        return this.later(2_000, () => ({ type: 'drained', answer: 'ok', reason: '' }))
+        return this.drainOld()
       case 'commit':
         return this.later(500, () => this.commit())
       case 'undrain':

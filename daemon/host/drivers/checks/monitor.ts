@@ -14,6 +14,8 @@ export interface CheckPlan {
   readonly services?: RunSettings['services']
   /** Returns an error message if a check passed because another process answered. Never rejects. */
   foreignAnswer?(check: Check): Promise<string | undefined>
+  /** The same for a service's check. */
+  foreignServiceAnswer?(check: Check): Promise<string | undefined>
 }
 
 export interface MonitoredProgram {
@@ -41,12 +43,14 @@ export class HealthMonitor {
     }
     const plan = state === 'running' && this.checked === undefined ? this.program.checkPlan() : undefined
     if (plan !== undefined) {
-      const start = (checks: readonly Check[], foreignAnswer?: CheckPlan['foreignAnswer']): Checks => {
+      const start = (checks: readonly Check[], foreignAnswer: CheckPlan['foreignAnswer']): Checks => {
         const started = createChecks(checks, this.onChange, foreignAnswer)
         started.reset(plan.shell)
         return started
       }
-      const services = Object.entries(plan.services ?? {}).map(([name, { checks }]) => [name, start(checks)] as const)
+      const services = Object.entries(plan.services ?? {}).map(
+        ([name, { checks }]) => [name, start(checks, plan.foreignServiceAnswer)] as const,
+      )
       this.checked = { run, own: start(plan.checks, plan.foreignAnswer), services: new Map(services) }
     }
     this.onChange()

@@ -256,7 +256,8 @@ export class ContainerRuntime implements Runtime {
 }
 
 function publishFlag(port: string): string {
-  const problem = settings.portProblem(port)
+  // Docker reads a value with `=` as a list of options, which an unknown variable would let through.
+  const problem = /[=,]/.test(port) ? 'expected only an address and ports' : settings.portProblem(port)
   if (problem !== undefined)
     throw new FleetError('refused', `cannot publish port ${JSON.stringify(port)} on this host: ${problem}`)
   // Put an IPv6 address in brackets. Compose allows omitting them, but podman and Docker do not.

@@ -110,8 +110,10 @@ export class Container {
       ...moreFlags,
     ]
     this.memoryKillsBefore = countMemoryKills()
+    // A daemon that has lost the run's record reads the port from the client's environment.
+    const port = run.usesFleetPort && { FLEET_PORT: instance.env.FLEET_PORT! }
     const program = programArguments(image.name, run.command)
-    return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
+    return { command: [engine.name, 'run', ...flags, ...program], env: { ...environment.client, ...port } }
   }
 
   /**

@@ -91,6 +91,8 @@ export class LogWriter {
 
   /** Writes all the bytes or none, so that the count of lost lines is exact. */
   private appendWhole(bytes: Buffer): void {
+    // A second instance may have appended its lines.
+    this.size = fstatSync(this.file!).size
     try {
       writeFileSync(this.file!, bytes)
     } catch (error) {

@@ -1,7 +1,7 @@
 // Only one writer may index and rotate a log. While an app has two instances, the new one's writer therefore only
 // appends whole lines to it. It also copies them to a trial log, so that a failure can be shown without the old
 // instance's output. The daemon deletes the trial log once the old instance is gone, and the writer then takes over.
-import { closeSync, constants, existsSync, fstatSync, ftruncateSync, openSync, writeFileSync } from 'node:fs'
+import { closeSync, constants, existsSync, fstatSync, ftruncateSync, openSync, readSync, writeFileSync } from 'node:fs'
 import { NEWLINE } from './log-segment.ts'
 import { countLines } from './log-view.ts'
 import { LOG_MODE, lossNotice, MAX_LOG_BYTES } from './log-writer.ts'
@@ -15,6 +15,8 @@ const MAX_LINE_BYTES = 64 * 1024
 
 export class TrialWriter {
   private unfinished: Buffer = Buffer.alloc(0)
+  /** Whole lines that wait until the old instance has finished its line. Splitting that could expose part of a secret. */
+  private waiting: Buffer = Buffer.alloc(0)
   private lostLines = 0
 
   constructor(
@@ -37,40 +39,55 @@ export class TrialWriter {
     append(this.trialLog, 0, (file, size) => {
       if (size > MAX_TRIAL_BYTES) ftruncateSync(file)
       writeFileSync(file, lines)
-      return true
     })
-    const isWritten = append(this.log, constants.O_CREAT, (file, size) => {
-      if (size < MAX_UNROTATED_BYTES) writeFileSync(file, Buffer.concat([this.notice(), lines]))
-      return size < MAX_UNROTATED_BYTES
-    })
-    this.lostLines = isWritten ? 0 : this.lostLines + countLines(lines)
+    if (this.waiting.length > MAX_TRIAL_BYTES) this.lostLines += countLines(lines)
+    else this.waiting = Buffer.concat([this.waiting, lines])
+    this.copyToLog(false)
   }
 
-  /** Ends the last line. Call at the end of the input. */
+  /** Writes all that is left. Call at the end of the input. */
   flush(): void {
     if (this.unfinished.length > 0) this.write(Buffer.of(NEWLINE))
+    this.copyToLog(true)
   }
 
   /** Returns what has not reached the log, for the writer that takes over. */
   takeRest(): Buffer {
-    const rest = Buffer.concat([this.notice(), this.unfinished])
+    const rest = Buffer.concat([this.backlog(), this.unfinished])
     this.unfinished = Buffer.alloc(0)
-    this.lostLines = 0
+    this.clearBacklog()
     return rest
   }
 
-  private notice(): Buffer {
-    return Buffer.from(this.lostLines === 0 ? '' : lossNotice(this.lostLines))
+  private copyToLog(isLastChance: boolean): void {
+    if (this.waiting.length === 0) return
+    append(this.log, constants.O_CREAT, (file, size) => {
+      const last = Buffer.of(NEWLINE)
+      if (size > 0) readSync(file, last, 0, 1, size - 1)
+      const isMidLine = last[0] !== NEWLINE
+      if (size >= MAX_UNROTATED_BYTES || (isMidLine && !isLastChance)) return
+      writeFileSync(file, Buffer.concat([Buffer.from(isMidLine ? '\n' : ''), this.backlog()]))
+      this.clearBacklog()
+    })
+  }
+
+  private backlog(): Buffer {
+    return Buffer.concat([this.waiting, Buffer.from(this.lostLines === 0 ? '' : lossNotice(this.lostLines))])
+  }
+
+  private clearBacklog(): void {
+    this.waiting = Buffer.alloc(0)
+    this.lostLines = 0
   }
 }
 
-function append(path: string, flags: number, write: (file: number, size: number) => boolean): boolean {
+function append(path: string, flags: number, write: (file: number, size: number) => void): void {
   let file: number | undefined
   try {
-    file = openSync(path, constants.O_WRONLY | constants.O_APPEND | flags, LOG_MODE)
-    return write(file, fstatSync(file).size)
+    file = openSync(path, constants.O_RDWR | constants.O_APPEND | flags, LOG_MODE)
+    write(file, fstatSync(file).size)
   } catch {
-    return false
+    // The lines stay in the backlog.
   } finally {
     if (file !== undefined) closeSync(file)
   }

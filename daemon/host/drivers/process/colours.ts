@@ -8,7 +8,7 @@ export const COLOURS = ['blue', 'green'] as const
 
 export const otherColour = (colour: Colour): Colour => (colour === 'blue' ? 'green' : 'blue')
 
-/** Returns the name of an instance's file or cgroup. Blue's have no prefix, as in every release of fleetd. */
+/** Returns the name of an instance's file or cgroup. Blue names have no prefix, as in every release of fleetd. */
 export const colouredName = (colour: Colour, name: string): string => (colour === 'blue' ? name : `green-${name}`)
 
 /** Reads the colour from the name of a run (see `newRunName`). */

@@ -10,11 +10,11 @@ import { type Launch, MissingProgramError, prepareSpawn } from '../../../base/sp
 import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
 import { timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
-import { createProgramLog, PIPE_FILE, type ProgramLog } from '../logs/program-log.ts'
+import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
 import type { ProgramState } from '../program-state.ts'
 import { type Colour, colouredName } from './colours.ts'
 import { type ProcessInfo, processInfo } from './process-table.ts'
-import type { RunDetails, Variables } from './program-record.ts'
+import { PROGRAM_FILE, type RunDetails, type Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { createRunRecovery } from './run-recovery.ts'
 import { RunTracker } from './run-tracker.ts'
@@ -60,8 +60,8 @@ export interface ProgramSpec {
 
 /** A supervised program. */
 export interface Program extends Pick<ProgramLog, 'beginTrial' | 'endTrial'> {
-  /** Whether the program has ever been started in this directory, also by an earlier daemon. */
-  hasRun(): boolean
+  /** Whether a run was started and not stopped, also by an earlier daemon. */
+  isRecorded(): boolean
   /**
    * Adopts the program if it is still running from before a daemon restart, and starts it otherwise. A running program
    * whose working directory differs from that in `spec` is stopped and replaced.
@@ -225,7 +225,7 @@ export function createProgram(init: ProgramInit): Program {
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
     },
-    hasRun: () => existsSync(join(directory, colouredName(colour, PIPE_FILE))),
+    isRecorded: () => existsSync(join(directory, colouredName(colour, PROGRAM_FILE))),
     beginTrial: output.beginTrial,
     endTrial: output.endTrial,
     leftoverVariables: recovery.variables,

@@ -26,6 +26,8 @@ export interface Slots extends SlotWriter {
   directoryOf(image: Digest): string | undefined
   /** Describes a slot that holds an image. */
   at(slot: string): { readonly slot: string; readonly digest: Digest; readonly directory: string } | undefined
+  /** Records that a program runs in a slot that is not current, and may write to it. */
+  markUsed(slot: string): Promise<void>
   /** Sets the taints of the current slot. Resolves once they are on disk. */
   changeTaints(change: (taints: readonly Taint[]) => readonly Taint[]): Promise<void>
   list(): readonly SlotInfo[]
@@ -76,6 +78,8 @@ export function createSlots(directory: string, keep: () => number, files: Spared
         if (slot === now.current) return now
         return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),
+
+    markUsed: slot => table.commit(now => withSlot(now, slot, { since: Date.now() })),
 
     correct: slot =>
       table.commit(now => {

@@ -3,6 +3,7 @@ import type { DriverInit, RunnerContext } from '../base-driver.ts'
 import type { CheckShell } from '../checks/health.ts'
 import { type CheckPlan, HealthMonitor, type MonitoredProgram } from '../checks/monitor.ts'
 import { foreignAnswer } from '../checks/port-owner.ts'
+import { endpointOf } from '../checks/ports.ts'
 import type { ProgramData } from '../data/program-data.ts'
 import type { ActiveSettings } from '../driver.ts'
 import type { Colour } from '../process/colours.ts'
@@ -103,7 +104,11 @@ export class Instance implements MonitoredProgram {
     const shell = place && this.shell(place.digest)
     const { checks, services } = this.run()
     const all = [...checks, ...(this.started?.imageChecks ?? [])]
-    return shell && { shell, checks: all, services, foreignAnswer: check => this.foreignAnswer(check) }
+    const foreignAnswer = (check: CheckConfig): Promise<string | undefined> => this.foreignAnswer(check)
+    // A service may be served by a proxy, but never on the instance's own port.
+    const foreignServiceAnswer: typeof foreignAnswer = async check =>
+      this.port !== undefined && endpointOf(check)?.port === this.port ? foreignAnswer(check) : undefined
+    return shell && { shell, checks: all, services, foreignAnswer, foreignServiceAnswer }
   }
 
   /** Takes over the program that an earlier daemon left running, or else starts it. */
@@ -143,6 +148,12 @@ export class Instance implements MonitoredProgram {
   async poll(): Promise<void> {
     await this.retryResolve()
     await this.followVariables()
+  }
+
+  /** The uid that the running program's start gave FLEET_DATA to, if that is known and the data can be shared. */
+  async dataOwner(): Promise<number | undefined> {
+    const instance = this.started?.instance
+    return instance && this.layer.workloads.runtimes.of(this.workload()!)?.dataOwner(instance)
   }
 
   /** Guards the directories that the program keeps data in. Only for the instance in the current slot. */
@@ -211,7 +222,7 @@ export class Instance implements MonitoredProgram {
     if (usesFleetPort !== true) return undefined
     const { host, layer } = this.layer.init
     const holder = `${layer} ${this.colour}`
-    if (recorded !== undefined) return host.freePorts.keep(holder, Number(recorded))
+    if (host.freePorts.keep(holder, Number(recorded))) return Number(recorded)
     return host.freePorts.take({
       holder,
       preferred: this.port,

@@ -5,7 +5,7 @@ import { type OverlapPhase, servingInstance } from '../../../../rollout/index.ts
 import { PLAIN_FILES, readRecord } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
 import type { HealthReport } from '../checks/monitor.ts'
-import type { FlipOptions, OverlapSteps } from '../driver.ts'
+import type { FlipOptions, HookAnswer, OverlapSteps } from '../driver.ts'
 import { drainWithin, runLayerHook } from '../hooks.ts'
 import { COLOURS, type Colour, otherColour } from '../process/colours.ts'
 import { Instance, type LayerParts, type Place } from './instance.ts'
@@ -92,6 +92,7 @@ export class Instances implements OverlapSteps {
   /** Reads the record, and stops an instance that it does not list. */
   async load(): Promise<void> {
     const { files = PLAIN_FILES } = this.layer.init
+    const { workloads } = this.layer
     const { slots } = this.layer.context
     const { overlap, ...stored } = (await readRecord(files, this.file, recordSchema)) ?? ONLY_BLUE
     const isWhole = overlap !== undefined && [overlap.from, overlap.to].every(slot => slots.at(slot) !== undefined)
@@ -99,7 +100,11 @@ export class Instances implements OverlapSteps {
     this.record = isWhole ? { ...stored, overlap } : { ...stored, colour }
     if (overlap?.phase === 'promoted' && slots.at(overlap.to) !== undefined) await slots.correct(overlap.to)
     if (this.phase !== undefined) return
-    if (this.second.program.hasRun()) await this.second.endLeftover()
+    if (this.second.program.isRecorded()) {
+      await this.second.endLeftover()
+      for (const runtime of ['process', 'container'] as const)
+        await workloads.runtimes.of({ runtime })!.stopped(this.second.colour)
+    }
     for (const colour of COLOURS) await this.of[colour].program.endTrial()
   }
 
@@ -115,18 +120,16 @@ export class Instances implements OverlapSteps {
   /** Whether the image asks to start first, and can run beside the current one. */
   async isPossible(image: Digest): Promise<boolean> {
     const { workloads, context, init } = this.layer
-    const [place, old] = [this.current.place(), this.current.workload()]
-    if (place === undefined || old === undefined || old.runtime === 'nothing') return false
     if (workloads.desired(image).run.order !== 'start-first') return false
-    const next = await workloads.isolated(image)
-    const owners = await Promise.all([
-      workloads.dataOwnerOf(old, place.digest, place.directory),
-      workloads.dataOwnerOf(next, image, context.slots.directoryOf(image)!),
-    ])
+    // The old instance serves nobody, and its fault would count against the new one.
+    if (init.host.ports?.problem(init.layer) !== undefined) return false
+    const owner = await this.current.dataOwner().catch(() => undefined)
+    if (owner === undefined) return false
+    // A release that cannot be resolved fails at its start, which must not cost the old instance.
+    const next = await workloads.dataOwnerOf(image, context.slots.directoryOf(image)!).catch(() => owner)
     // The new instance takes over FLEET_DATA, which would lock an old one of another user out of it.
-    if (owners[0] === owners[1] && owners[0] !== undefined) return true
-    init.log.warn('the new release runs as another user than the old one, so the old one stops first this time')
-    return false
+    if (next !== owner) init.log.warn('the new release runs as another user, so this update uses stop-first')
+    return next === owner
   }
 
   async start(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void> {
@@ -137,6 +140,7 @@ export class Instances implements OverlapSteps {
       const pin = await workloads.pinFor(image, options)
       if (to !== from) await workloads.activate(pin.workload, image)
       if (pin !== workloads.pins.get(image)) await workloads.pins.set(image, pin)
+      if (to !== from) await context.slots.markUsed(to)
       await this.second.program.beginTrial()
       await this.save({ colour: this.record.colour, overlap: { phase: 'trial', from, to } })
       // A client may still have the port of an earlier instance.
@@ -176,7 +180,7 @@ export class Instances implements OverlapSteps {
     this.changed()
     if (!isPromoted && this.hasServed) await this.waitForClients(this.second, signal)
     const leaving = isPromoted ? this.first : this.second
-    if (isPromoted || this.hasServed) await this.runDrainHook(leaving, signal)
+    if (isPromoted || this.hasServed) await this.runHooks(leaving, signal)
     await leaving.stop()
     await this.second.program.endTrial()
     // A port that the new instance took from another app must not count against the old one.
@@ -192,7 +196,7 @@ export class Instances implements OverlapSteps {
     if (this.record.promotedUnder !== undefined) await this.save({ colour: this.record.colour })
   }
 
-  /** Stops every instance. The next start is blue, which an older fleetd would find too. */
+  /** Stops every instance. The next one is blue, whose file names every release of fleetd knows. */
   async clear(): Promise<void> {
     await Promise.all(this.all.map(instance => instance.stop()))
     if (this.record.colour === 'blue' && this.phase === undefined) return
@@ -251,13 +255,21 @@ export class Instances implements OverlapSteps {
     signal.throwIfAborted()
   }
 
-  /** The hook cannot prevent the stop, because the other instance has the traffic by then. */
-  private async runDrainHook(instance: Instance, signal: AbortSignal): Promise<void> {
-    const { hooks } = instance.run()
-    const shell = instance.shell(this.current.place()!.digest)
-    if (shell === undefined || instance.state().state !== 'running') return
-    const { log } = this.layer.init
-    await drainWithin(hooks.timeout, signal, limit => runLayerHook('drain', hooks, { ...shell, signal: limit }, log))
+  /**
+   * Runs the drain hook, which cannot prevent the stop, because the other instance has the traffic by then. The hook may
+   * have taken the whole host out of a load balancer, so the other instance's undrain hook follows.
+   */
+  private async runHooks(leaving: Instance, signal: AbortSignal): Promise<void> {
+    const run = async (instance: Instance, name: 'drain' | 'undrain', signal: AbortSignal): Promise<HookAnswer> => {
+      const shell = instance.shell(this.current.place()!.digest)
+      if (shell === undefined || instance.state().state !== 'running')
+        return { answer: 'ok', reason: 'it does not run' }
+      return runLayerHook(name, instance.run().hooks, { ...shell, signal }, this.layer.init.log)
+    }
+    const { drain, timeout } = leaving.run().hooks
+    if (drain === undefined) return
+    await drainWithin(timeout, signal, limit => run(leaving, 'drain', limit))
+    await run(this.current, 'undrain', signal)
   }
 
   private async save(record: InstancesRecord): Promise<void> {
@@ -267,7 +279,7 @@ export class Instances implements OverlapSteps {
     this.record = record
   }
 
-  /** A full disk must not keep a failed instance running. A restarted daemon would only stop it again. */
+  /** A full disk must not keep a failed instance running. A restarted daemon finds the failure in the intent. */
   private async saveIfPossible(record: InstancesRecord): Promise<void> {
     await this.save(record).catch(err => this.layer.init.log.warn({ err }, `cannot write ${this.file}`))
     this.record = record

@@ -31,7 +31,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
   readonly tasks: Tasks | undefined
   readonly data: ProgramData
-  readonly overlap: Instances | undefined
+  readonly overlap: Instances
   private readonly workloads: Workloads
   private readonly instances: Instances
   private reportedProblem: string | undefined
@@ -61,7 +61,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       this.followHealth()
       context.changed()
     })
-    this.overlap = configured === undefined ? this.instances : undefined
+    this.overlap = this.instances
     this.tasks = configured === undefined ? new Tasks(init.directory, this.taskSource(), init.log) : undefined
   }
 
@@ -100,6 +100,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const installed = [workloads.current(), workloads.pinned(image)]
     await this.init.host.isolation?.verify({ layer: this.init.layer, image, workload, installed }, signal)
     await this.init.host.secrets.resolve(workload.secrets, signal)
+    // fleetd 0.3 would run the saved settings without understanding them.
+    if (workload.run.usesFleetPort || workload.run.order !== undefined) await this.init.host.forbidDowngrade?.()
     // The second instance of an earlier update may still be stopping, in the slot that is about to be filled.
     if (this.instances.all.length > 1) await context.inTurn(() => this.instances.end(signal))
     await this.tasks?.vacate([context.slots.current().directory, context.slots.directoryOf(image)], signal)
@@ -183,6 +185,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable, ...leftByEngine] },
       hooks: serving.run().hooks,
       services: serving.services(),
+      ownPorts: this.instances.all.flatMap(({ port }) => port ?? []),
       fromRelease: this.configured === undefined,
       changed: comparable && !isSameWorkload(workload, this.configured),
       outdated: current.outdated,
@@ -247,7 +250,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       this.proving ??= setTimeout(() => {
         this.proving = undefined
         if (pins.get(digest) === pin) pins.set(digest, { ...pin, proven: true }).catch(logError)
-        // A newer instance may have become current without a moment of bad health.
+        // A newer instance may have become current without ever failing a check.
         this.followHealth()
       }, PROVEN_AFTER_MS).unref()
     const { state } = current.program.state()
@@ -301,7 +304,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
         await this.data.prepare()
         const withCommand = { ...workload, run: { ...workload.run, command } }
         const port = isCurrent ? this.instances.serving.port : undefined
-        const instance = await workloads.resolveAside(withCommand, image, slot, port)
+        const instance = await workloads.resolveForCommand(withCommand, image, slot, port)
         if (slot !== slots.current().directory) await workloads.runtimes.of(workload)!.activate(instance)
         return instance
       },

@@ -107,23 +107,26 @@ export class Workloads {
   }
 
   /** Resolves a workload for a command or a check of its settings. Its FLEET_PORT is `port`, or else a free one. */
-  async resolveAside(workload: Workload, image: Digest, slot: string, port?: number): Promise<ProgramInstance> {
+  async resolveForCommand(workload: Workload, image: Digest, slot: string, port?: number): Promise<ProgramInstance> {
     const { host, layer } = this.init
     if (workload.run.usesFleetPort !== true) return this.resolve(workload, { image, slot })
     const FLEET_PORT = `${port ?? (await host.freePorts.take({ holder: layer }))}`
     return this.resolve(workload, { image, slot, given: { FLEET_PORT } })
   }
 
-  /** Returns the uid that a start of the workload gives FLEET_DATA to. Undefined if the data cannot be shared. */
-  async dataOwnerOf(workload: Workload, image: Digest, slot: string): Promise<number | undefined> {
-    return this.runtimes.of(workload)?.dataOwner(await this.resolveAside(workload, image, slot))
+  /** Returns the uid that a start of the image would give FLEET_DATA to. Undefined if the data cannot be shared. */
+  async dataOwnerOf(image: Digest, slot: string): Promise<number | undefined> {
+    const workload = await this.isolated(image)
+    return this.runtimes.of(workload)?.dataOwner(await this.resolveForCommand(workload, image, slot))
   }
 
   /** Prepares the image's slot for the workload, and checks that it can start. No program may run in the slot. */
   async activate(workload: Workload, image: Digest): Promise<void> {
     const { slots } = this.context
-    await this.runtimes.of(workload)?.activate(await this.resolveAside(workload, image, slots.directoryOf(image)!), {
-      mayHavePrivateFiles: slots.mayHavePrivateFiles(image),
-    })
+    await this.runtimes
+      .of(workload)
+      ?.activate(await this.resolveForCommand(workload, image, slots.directoryOf(image)!), {
+        mayHavePrivateFiles: slots.mayHavePrivateFiles(image),
+      })
   }
 }

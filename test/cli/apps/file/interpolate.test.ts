@@ -135,9 +135,9 @@ test('rejects an undefined variable in run.env unless the app is a container', a
 })
 
 test.each([
-  ['${FLEET_TAG_PORT}', true, 'or ${FLEET_PORT}; no other FLEET_ variable'],
-  ['${FLEET_TAG_PORT}', undefined, 'or ${FLEET_PORT}; no other FLEET_ variable'],
-  ['$TAGGED', true, 'or ${FLEET_PORT}; no other FLEET_ variable'],
+  ['${FLEET_TAG_PORT}', true, 'or ${FLEET_PORT}; other FLEET_ variables'],
+  ['${FLEET_TAG_PORT}', undefined, 'or ${FLEET_PORT}; other FLEET_ variables'],
+  ['$TAGGED', true, 'or ${FLEET_PORT}; other FLEET_ variables'],
   ['${PORT}', false, 'only with "interpolate: true"'],
   ['$OTHER', undefined, 'only with "interpolate: true"'],
 ])(

@@ -54,6 +54,7 @@ test.each([
   [{ checks: [{ http: 'http://localhost:8080/' }] }, /run.checks.0: .* the old one would answer this check/],
   [{ checks: [{ tcp: 8080 }] }, /run.checks.0: .* the old one would answer/],
   [{ checks: [{ http: 'http://${FLEET_ADDRESS}/up' }] }, /run.checks.0: .* the old one would answer/],
+  [{ services: { web: { port: PORT, checks: [{ tcp: 8080 }] } } }, /run.services.web.checks.0: .* the old one would/],
   [{ services: CHECKED.services }, /run.services: .* a check must tell when/],
   [{ ...CHECKED, env: { FLEET_PORT: 80 } }, /run.env.FLEET_PORT: the host chooses/],
   [{ ...CHECKED, order: 'start-first' }, /run.order/],

@@ -270,11 +270,11 @@ describe('crash safety', () => {
 describe('format version', () => {
   it('rejects a directory in a newer format without modifying it, and reports both versions', async () => {
     await visit(dir => dir.ledger.save('web', bytes('x')))
-    writeFileSync(join(path, 'format'), '3\n')
+    writeFileSync(join(path, 'format'), '4\n')
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: `${path} was written by a newer fleetd (format 3; this build understands up to 2); run the newer fleetd, or use another --data-dir; if no newer fleetd has ever run here, delete ${path}/format`,
+      message: `${path} was written by a newer fleetd (format 4; this build understands up to 3); run the newer fleetd, or use another --data-dir; if no newer fleetd has ever run here, delete ${path}/format`,
     })
     expect(everyFile()).toEqual(before)
   })

@@ -21,3 +21,15 @@ test('says so if every port of the range is taken', async () => {
     'every port from 20000 to 23999 is in use',
   )
 })
+
+test("does not believe a port from an app's environment that it cannot have chosen", () => {
+  const ports = new FreePorts()
+  expect([0, Number.NaN, 22, 20_000.5, 20_001].map(port => ports.keep('a', port))).toEqual([
+    false,
+    false,
+    false,
+    false,
+    true,
+  ])
+  expect(ports.keep('b', 20_001)).toBe(false)
+})

@@ -168,3 +168,23 @@ test.skipIf(lacks('root'))('a release that runs as another user does not start f
   await stage('v3', { user: 'nobody' })
   expect(await driver.overlap!.isPossible(image('v3'))).toBe(false)
 })
+
+test.skipIf(lacks('root'))('a release that cannot be resolved leaves the old one running', async () => {
+  const old = await ask(port())
+  await stage('v3')
+  settingsOf.set(image('v3'), { ...settingsOf.get(image('v3')), user: 'nosuchuser' })
+  expect(await driver.overlap!.isPossible(image('v3'))).toBe(true)
+  await expect(driver.overlap!.start(image('v3'), never, TOKEN)).rejects.toMatchObject({ code: 'refused' })
+  expect(await ask(port())).toBe(old)
+})
+
+test("the remaining instance's undrain hook follows the other's drain hook", async () => {
+  const hooks = (version: string) =>
+    Object.fromEntries(['drain', 'undrain'].map(name => [name, `echo ${name} ${version} >>"$FLEET_DATA/hooks"`]))
+  for (const [token, version] of ['v2', 'v3'].entries()) {
+    await startBeside(version, { hooks: hooks(version) })
+    await untilServed(version)
+    await driver.overlap!.promote(never, { token })
+  }
+  expect(textOf(join(place.directory, 'data/app/hooks'))).toBe('drain v2\nundrain v3\n')
+})

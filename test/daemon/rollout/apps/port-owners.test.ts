@@ -66,3 +66,10 @@ test.each([
 ] as const)("a release may publish another app's port if %s", (_why, had, how) => {
   expect(changingTo('5432:80', had, how)).not.toThrow()
 })
+
+test("a deployer may publish the instance's own port, but nothing that only ends like it", () => {
+  expect(publishing('127.0.0.1:${FLEET_PORT}:80', SERVICE)).not.toThrow()
+  expect(publishing('published=5432,target=80,x=${FLEET_X}:${FLEET_PORT}:80', SERVICE)).toThrow(
+    'its variable has no value',
+  )
+})

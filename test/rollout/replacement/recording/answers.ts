@@ -13,11 +13,18 @@ export function answerTo(host: Host, effect: ReplacementEffect, token: number | 
   switch (effect.type) {
     case 'stage': {
       if (fails) return { type: 'stage-failed', image: effect.image, reason, isFinal: dice.oneIn(4) }
+      if (host.startsFirst)
+        return {
+          type: 'staged',
+          image: effect.image,
+          conditions: { requires: {}, reversible: true, startsFirst: true },
+        }
       const conditions = { requires: dice.oneIn(8) ? { base: IMAGES[0]! } : {}, reversible: dice.oneIn(2) }
       return { type: 'staged', image: effect.image, ...(dice.fault('conditions') && { conditions }) }
     }
     case 'ask-ready':
     case 'drain':
+      if (host.startsFirst && effect.type === 'drain') return { type: 'drained', answer: 'ok', reason }
       return {
         type: effect.type === 'drain' ? 'drained' : 'ready',
         answer: fails ? dice.pick('busy', 'failed') : 'ok',
@@ -52,6 +59,7 @@ export function answerTo(host: Host, effect: ReplacementEffect, token: number | 
     case 'confirm':
       return { type: 'confirmed', enough: !fails && !host.isOffline(), reason }
     case 'commit':
+      if (host.startsFirst) return promote(host, fails)
       if (fails) return { type: 'commit-failed', reason }
       disk.report = { token: token!, state: 'committed' }
       return { type: 'committed' }
@@ -120,6 +128,14 @@ function release(host: Host, effect: Effect<'release'>): Answer {
   return refusal === undefined ? { type: 'released' } : { type: 'not-released', gone: true, reason: 'refused' }
 }
 
+function promote({ dice, disk }: Host, fails: boolean): Answer {
+  if (disk.intent?.act !== 'replace') return undefined
+  const { to, token } = disk.intent
+  if (fails) return { type: 'commit-failed', reason: 'not promoted', ...(dice.oneIn(2) && { isUnhealthy: true }) }
+  Object.assign(disk, { current: to, reinstall: null, promotedUnder: token })
+  return { type: 'committed', image: to }
+}
+
 function flip(host: Host, { image, actBy }: Effect<'flip'>, fails: boolean): Answer {
   const { dice, disk, kind } = host
   if (fails || (image === IMAGES[4] && dice.fault('v5 cannot start') !== dice.oneIn(2))) {
@@ -132,6 +148,10 @@ function flip(host: Host, { image, actBy }: Effect<'flip'>, fails: boolean): Ans
     else if (kind === 'trial') disk.report = { token, state: 'on-trial' }
     else disk.report = actBy !== null && dice.oneIn(2) ? { token, state: 'switching' } : null
     if (disk.report?.state === 'switching') return void host.boot()
+  }
+  if (disk.intent?.act === 'replace' && disk.intent.startsFirst) {
+    host.started(image)
+    return { type: 'flipped', image, isBeside: true }
   }
   if (kind !== 'surge') Object.assign(disk, { current: image, reinstall: null })
   if (kind === 'trial' && !dice.oneIn(8)) return void host.boot()

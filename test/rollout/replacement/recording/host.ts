@@ -16,6 +16,8 @@ import { Dice } from './dice.ts'
 import { IMAGES, type Kind, Ledgers, SELF } from './ledgers.ts'
 
 const KINDS: readonly Kind[] = ['configured', 'app', 'agent', 'surge', 'system', 'trial']
+/** The seeds from here on play an app whose releases start first. */
+const FIRST_START_FIRST_SEED = 1_000_000
 /** The length of a run, in inputs and ticks. */
 const STEPS = 360
 /** The wall clock differs from the machine's, so that a mix-up of the two shows. */
@@ -35,6 +37,7 @@ type Program = 'good' | 'bad' | 'crashes' | 'flaps' | 'silent' | 'cuts the netwo
 export class Host {
   readonly dice: Dice
   readonly kind: Kind
+  readonly startsFirst: boolean
   readonly ledgers: Ledgers
   machine!: Replacement
   now = (NOW - DATE_AHEAD_MS) as Millis
@@ -45,6 +48,7 @@ export class Host {
     reinstall: Reinstall | null
     attempts: Attempts | null
     report: SwitchReport | null
+    promotedUnder?: number | undefined
   }
   /** The image whose health is checked. In a surge, that is the new host's. */
   checked: Digest | null
@@ -64,7 +68,8 @@ export class Host {
   ) {
     const dice = new Dice(seed)
     this.dice = dice
-    this.kind = KINDS[seed % KINDS.length]!
+    this.startsFirst = seed >= FIRST_START_FIRST_SEED
+    this.kind = this.startsFirst ? 'app' : KINDS[seed % KINDS.length]!
     const first = dice.oneIn(3) ? null : IMAGES[0]!
     this.ledgers = new Ledgers(dice, this.kind, first, () => this.date())
     this.checked = dice.oneIn(6) ? null : first
@@ -199,6 +204,7 @@ export class Host {
       layer: 'app',
       current: disk.current === INSTALLED_SYSTEM ? null : disk.current,
       intent: disk.intent,
+      promotedUnder: disk.promotedUnder,
       reinstall: disk.reinstall,
       dateOf: this.date,
       seed: dice.int(2 ** 30),

@@ -1,4 +1,4 @@
-import { existsSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { MAX_LOG_BYTES } from '../../../../../daemon/host/drivers/logs/log-writer.ts'
@@ -30,12 +30,20 @@ test('does not bring back a trial log that was deleted', () => {
   expect([textOf(log), existsSync(trial), writer.isOnTrial()]).toEqual(['old\nlast words\n', false, false])
 })
 
+test("waits for the end of the old instance's line", () => {
+  const { log, write } = onTrial()
+  appendFileSync(log, 'password=hun')
+  write('one\n')
+  appendFileSync(log, 'ter2\n')
+  write('two\n')
+  expect(textOf(log)).toBe('old\npassword=hunter2\none\ntwo\n')
+})
+
 test('bounds both logs, and marks the lines that had no room', () => {
-  const { log, trial, write } = onTrial()
-  for (const path of [log, trial]) truncateSync(path, 2 * MAX_LOG_BYTES)
-  write('one\ntwo\n')
+  const { log, trial, writer, write } = onTrial()
+  truncateSync(log, 2 * MAX_LOG_BYTES)
+  const long = `${'x'.repeat(1024 * 1024)}\n`
+  for (const text of [long, 'one\ntwo\n']) write(text)
   expect([statSync(log).size, textOf(trial)]).toEqual([2 * MAX_LOG_BYTES, 'one\ntwo\n'])
-  rmSync(log)
-  write('three\n')
-  expect(textOf(log)).toMatch(/^fleetd: 2 lines were lost here.*\nthree\n$/)
+  expect(String(writer.takeRest()).replace(long, '')).toMatch(/^fleetd: 2 lines were lost here/)
 })
