@@ -15,6 +15,7 @@ export const FEATURES = [
   'milestones',
   'retains-targets',
   'supersede',
+  'private-network',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -61,6 +62,7 @@ const FEATURE_FOR = {
   retainsTargets: 'retains-targets',
   supersedesRollouts: 'supersede',
   takesRevocationsWithPolicy: 'supersede',
+  joinsPrivateNetwork: 'private-network',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

@@ -16,6 +16,7 @@ import type { DriftMonitor } from '../host/drift/index.ts'
 import type { EvidenceStore } from '../host/evidence/index.ts'
 import type { EventHandlers } from '../host/handlers/index.ts'
 import type { Logs } from '../host/logs/index.ts'
+import type { PrivateNames } from '../host/private-network/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
 import type { Secrets } from '../host/secrets/index.ts'
 import type { Images, Retention, Scrub, SpareCopies } from '../images/index.ts'
@@ -95,6 +96,7 @@ export interface HostDeps {
   readonly secrets: Secrets
   readonly logs: Logs
   readonly oneOffs: OneOffs
+  readonly privateNames?: PrivateNames | undefined
 }
 
 export interface RolloutDeps {

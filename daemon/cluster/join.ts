@@ -68,6 +68,7 @@ export interface JoinHooks {
   /** Rejects if the host may not join this group now. */
   enterGroup(group: string): Promise<void>
   services(): SelfRecord['services']
+  privateNetwork?(): SelfRecord['network']
   followEvents(events: Events): void
   /** Called once membership is running and all stored documents have been applied. */
   joined(group: string): Promise<void>
@@ -124,6 +125,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
 
   function recordOf(labels: NodeLabels): SelfRecord {
     const services = hooks.services()
+    const privateNetwork = hooks.privateNetwork?.()
     return {
       name: init.name,
       addresses: [...network.addresses()],
@@ -137,6 +139,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       certificate: trust.credentials()!.certificate,
       ...(launched === undefined ? {} : { replaces: claimPredecessor(node, launched) }),
       ...(services === undefined ? {} : { services }),
+      ...(privateNetwork && { network: privateNetwork }),
     } as SelfRecord
   }
 

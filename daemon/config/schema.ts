@@ -17,6 +17,7 @@ import {
 import type { Amount, ByteBudget } from '../../rollout/index.ts'
 import { layerSchema } from '../host/drivers/index.ts'
 import { type HandlerSpec, parseHandlerSpec } from '../host/handlers/spec.ts'
+import { networkSchema } from '../host/private-network/config.ts'
 import { promisesSchema } from '../host/promises/config.ts'
 import { servicesSchema } from '../host/services/config.ts'
 import {
@@ -167,6 +168,7 @@ export const configSchema = z.strictObject({
   releases: z.boolean().optional(),
   agentLayer: z.boolean().optional(),
   releaseUsers: z.array(z.string().min(1).max(129)).max(256).optional(),
+  network: networkSchema,
   class: fields.knownClass.default(DEFAULT_LABELS.class),
   zone: zone.default(DEFAULT_LABELS.zone),
   group: group.default(DEFAULT_LABELS.group),

@@ -10,6 +10,7 @@ import {
   type NeedsUpgrade,
   type NodeClass,
   type NodeId,
+  type PrivateNetworkRecord,
   type PromiseReport,
   type Service,
   type ServiceReport,
@@ -298,6 +299,7 @@ export interface MemberSnapshot {
   /** The member has no space for more replicas. */
   readonly full: boolean
   readonly services: readonly ServiceState[]
+  readonly network?: PrivateNetworkRecord | undefined
   readonly promises: readonly PromiseReport[]
   /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
@@ -360,6 +362,7 @@ export function viewOf(member: Member): MemberSnapshot {
     inventory: healthReport?.body.inventory ?? null,
     full: healthReport?.body.full ?? false,
     services: servicesOf(member.entry),
+    network: record.body.network,
     promises: healthReport?.body.promises ?? NONE,
     replaces: record.body.replaces ?? null,
     duplicated: record.body.duplicated === true,

@@ -23,7 +23,9 @@ export type SelfRecord = Pick<
   NodeRecord,
   'name' | 'addresses' | 'class' | 'zone' | 'group' | 'tags' | 'version' | 'certificate'
 > &
-  Partial<Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade'>>
+  Partial<
+    Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade' | 'network'>
+  >
 export type SelfReport = Pick<
   HealthReport,
   | 'health'

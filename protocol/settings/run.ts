@@ -5,6 +5,7 @@ import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
 import { jobFields } from './jobs.ts'
+import { networkFields } from './network.ts'
 import { releasePort, rolloutOrder } from './own-port.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
@@ -103,6 +104,7 @@ export const runSchema = z.strictObject({
   command: command.optional(),
   ...programFields,
   ...containerFields,
+  ...networkFields,
   /**
    * Variables that the host builds from secrets and inherited values. A fleetd that predates this key refuses the
    * release.

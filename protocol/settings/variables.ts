@@ -16,6 +16,7 @@ export const HOST_VARIABLES = [
   'FLEET_IMAGE_CURRENT',
   'FLEET_SLOT',
   'FLEET_PORT',
+  'FLEET_PRIVATE_ADDRESS',
 ] as const
 
 /** The variable that holds a tag: `http-port` becomes `FLEET_TAG_HTTP_PORT`. */

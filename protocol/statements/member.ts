@@ -17,8 +17,37 @@ export const weight = z.number().int().min(0).max(65_535)
 export const serviceProtocol = z.enum(['tcp', 'udp'])
 
 /** A network service that a node offers. */
-export const serviceSchema = z.object({ name: serviceName, port, protocol: openEnum(serviceProtocol) })
+export const serviceSchema = z.object({
+  name: serviceName,
+  port,
+  protocol: openEnum(serviceProtocol),
+  /** The instance's address on the private network, if it is not at the host's. */
+  address: z.ipv4().optional().catch(undefined),
+})
 export type Service = z.infer<typeof serviceSchema>
+
+/** A host's part of its group's private network. */
+export const privateNetworkSchema = z.object({
+  /** WireGuard's public key and UDP port. */
+  key: z.string().regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/),
+  port,
+  /** The first address of each of the host's blocks. */
+  blocks: z.array(z.ipv4()).max(16),
+  /** `address` is that of the instance which gets the app's traffic, if one is running. */
+  apps: z
+    .array(
+      z.object({
+        stack: serviceName,
+        name: serviceName,
+        subnet: z.ipv4(),
+        address: z.ipv4().optional(),
+        isHealthy: z.boolean(),
+        services: z.array(z.object({ name: serviceName, isHealthy: z.boolean() })).max(LIMITS.services),
+      }),
+    )
+    .max(128),
+})
+export type PrivateNetworkRecord = z.infer<typeof privateNetworkSchema>
 
 /** A list of at most `max` items with distinct names. */
 const byName = <T extends z.ZodType<{ name: string }>>(item: T, max: number) =>
@@ -62,6 +91,8 @@ export const recordSchema = z.object({
   /** The node's CERTIFICATE envelope. It lets peers verify the record even if they have never connected to the node. */
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),
+  /** A form that this fleetd cannot read must not hide the member. */
+  network: privateNetworkSchema.optional().catch(undefined),
   /**
    * Set if this host was launched to replace `node`. `host` is the name that `node` gave the new host in its launch
    * request. `claim` is a signed LAUNCH_CLAIM statement that proves both fields.

@@ -20,6 +20,8 @@ export const DOCKER_NEEDS: readonly Need[] = [
 export const REMAPPED_ROOT = 500_000
 
 export interface Docker {
+  /** The engine's process, which holds its namespaces. */
+  readonly pid: number
   /** Points a client at this engine, from any namespace. */
   readonly env: { readonly DOCKER_HOST: string; readonly DOCKER_CONFIG: string }
   /** A command prefix that sets `env` and enters the engine's namespaces, to reach its published ports and mounts. */
@@ -84,7 +86,13 @@ export async function startDocker({ remapsUsers = false } = {}): Promise<Docker>
     throw error
   }
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
-  return { env, run, close, within: ['nsenter', `--target=${engine.pid}`, '--net', '--mount', 'env', ...variables] }
+  return {
+    pid: engine.pid!,
+    env,
+    run,
+    close,
+    within: ['nsenter', `--target=${engine.pid}`, '--net', '--mount', 'env', ...variables],
+  }
 }
 
 async function stop(engine: ChildProcess): Promise<void> {

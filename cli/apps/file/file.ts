@@ -10,6 +10,7 @@ import {
   nearest,
   type RunSettings,
   secretName,
+  serviceName,
   settings,
   storedAppName,
 } from '../../../protocol/index.ts'
@@ -19,7 +20,8 @@ import { placementSection } from '../operate/placement.ts'
 import { buildSection, checkOrigin } from './build-section.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
-import { portVariableProblems, startFirstProblems, usesFleetPort } from './start-first.ts'
+import { fullName, networkOf, networkProblems } from './network.ts'
+import { portVariableProblems, sharedCheckProblems, startFirstProblems, usesFleetPort } from './start-first.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
 
@@ -32,6 +34,7 @@ export const deployFileSchema = z
   .strictObject({
     name: appName,
     layer: appName.optional(),
+    stack: serviceName.optional(),
     group: fields.label.optional(),
     source: z.string().min(1).optional(),
     build: buildSection.optional(),
@@ -40,7 +43,7 @@ export const deployFileSchema = z
     interpolate: z.boolean().optional(),
     ...settings.jobFields,
     run: settings.runSchema
-      .omit({ envTemplates: true, usesFleetPort: true, order: true, preDeploy: true, jobs: true })
+      .omit({ envTemplates: true, usesFleetPort: true, order: true, stack: true, preDeploy: true, jobs: true })
       .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
     placement: placementSection.optional(),
@@ -63,9 +66,14 @@ export const deployFileSchema = z
     path: ['rollout', 'coordination'],
     message: `local coordination cannot be used with preDeploy or jobs, because they need the group's voters to decide which host runs them`,
   })
-  .superRefine(({ run, rollout }, context) => {
-    const problems = [...portVariableProblems(run), ...(rollout.order === 'start-first' ? startFirstProblems(run) : [])]
+  .superRefine((file, context) => {
+    const run = { ...file.run, network: networkOf(file) }
+    const problems = [
+      ...portVariableProblems(run),
+      ...(file.rollout.order === 'start-first' ? startFirstProblems(run) : []),
+    ]
     for (const { path, message } of problems) context.addIssue({ code: 'custom', path: ['run', ...path], message })
+    for (const problem of networkProblems(file)) context.addIssue({ code: 'custom', ...problem })
   })
   // Run these checks even if other settings are invalid, so that all errors are reported at once.
   .superRefine(checkVariables, { when: () => true })
@@ -155,13 +163,14 @@ export async function readDeployFile(place: string, environment?: string): Promi
     .map(([variant, { run }]) => ({
       ...variant,
       literals: [],
-      value: { ...run, envTemplates: writtenOf(variant).envTemplates },
+      value: { ...run, ...pick(writtenOf(variant), 'envTemplates', 'network', 'order') },
     }))
   return {
     ...file,
     path,
     source: file.source ?? file.build!.context,
-    layer: file.layer ?? file.name,
+    name: fullName(file),
+    layer: file.layer ?? fullName(file),
     environment,
     others: variants.filter(variant => variant !== chosen).map(destinationOf),
     inheritsDestination: inheritsDestination(chosen, base),
@@ -175,6 +184,9 @@ export async function readDeployFile(place: string, environment?: string): Promi
   }
 }
 
+const pick = (record: Record<string, unknown>, ...keys: string[]): object =>
+  Object.fromEntries(keys.map(key => [key, record[key]]))
+
 type Resolved = Variant & Interpolated
 
 function interpolated(variant: Variant): Resolved {
@@ -184,7 +196,7 @@ function interpolated(variant: Variant): Resolved {
 
 function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
   const {
-    run: { secrets = [], ...run } = {},
+    run: { secrets = [], network: _, ...run } = {},
     preDeploy,
     jobs,
     rollout,
@@ -192,7 +204,9 @@ function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
   const written: Record<string, unknown> = { ...run, ...(preDeploy && { preDeploy }), ...(jobs && { jobs }) }
   if (usesFleetPort({ env: run.env ?? {}, secrets } as Parameters<typeof usesFleetPort>[0], written))
     written.usesFleetPort = true
-  // The default is left out, so that hosts with an older fleetd accept it.
+  // The defaults are left out, so that hosts with an older fleetd accept them.
+  const file = value as Parameters<typeof networkOf>[0]
+  if (networkOf(file) === 'private') Object.assign(written, { network: 'private' }, file.stack && { stack: file.stack })
   if (rollout?.order === 'start-first') written.order = rollout.order
   if (templates.length === 0) return written
   const only = (isTemplate: boolean): object =>
@@ -214,12 +228,13 @@ function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
 const destinationSchema = z.object({
   name: appName.optional(),
   layer: appName.optional(),
+  stack: serviceName.optional(),
   group: fields.label.optional(),
 })
 
 function destinationOf({ environment, value }: Variant): Destination {
-  const { name, layer = name, group } = destinationSchema.safeParse(value).data ?? {}
-  return { environment, group, layer }
+  const { name, layer, stack, group } = destinationSchema.safeParse(value).data ?? {}
+  return { environment, group, layer: layer ?? (name && fullName({ name, stack })) }
 }
 
 const inheritsDestination = (variant: Variant, base: Variant): boolean =>
@@ -275,6 +290,9 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
       const message = `${unset} is not in run.env or run.secrets, and a program inherits only ${settings.INHERITED_VARIABLES.join(', ')} from fleetd; give it a default with \${${unset}:-default}, or write $$ for a literal dollar sign`
       if (unset !== undefined) context.addIssue({ code: 'custom', path: ['run', 'env', name], message })
     }
+    if (run.network === 'private' && run.order === 'start-first')
+      for (const { path, message } of sharedCheckProblems(run))
+        context.addIssue({ code: 'custom', path: ['run', ...path], message })
     if (run.healthcheck !== undefined)
       report('healthcheck', 'this setting is only for container images; use run.checks')
   })

@@ -3,7 +3,9 @@ import { type RunSettings, settings, splitHostPort } from '../../../protocol/ind
 
 const { OWN_PORT, PORT_VARIABLE } = settings
 
-type Run = Pick<RunSettings, 'services' | 'ports' | 'checks' | 'env'> & { readonly secrets: readonly string[] }
+type Run = Pick<RunSettings, 'services' | 'ports' | 'checks' | 'env' | 'network'> & {
+  readonly secrets: readonly string[]
+}
 
 export interface RunProblem {
   /** The key below `run`. */
@@ -12,6 +14,8 @@ export interface RunProblem {
 }
 
 const THIS_HOST = /^(127\.[\d.]+|localhost|\[?::1?\]?|0\.0\.0\.0|\$\{FLEET_ADDRESS\})$/i
+/** The port mappings that a host can move from one container to the other. */
+const FORWARDABLE = /^([^:]+:)?([^:-]+:[^:/-]+|[^:]+-[^:]+:[^:]+-[^:/]+)(\/(tcp|udp))?$/i
 const BOTH = 'with "order: start-first", the old and the new instance run side by side'
 
 const definesPortVariable = ({ env, secrets }: Pick<Run, 'env' | 'secrets'>): boolean =>
@@ -32,39 +36,53 @@ export function portVariableProblems(run: Run): RunProblem[] {
 
 export function startFirstProblems(run: Run): RunProblem[] {
   const services = Object.entries(run.services)
+  const isPrivate = run.network === 'private'
   const problems: RunProblem[] = [
     ...services
-      .filter(([, { port }]) => port !== OWN_PORT)
+      .filter(([, { port }]) => port !== OWN_PORT && !isPrivate)
       .map(([name]) => ({
         path: ['services', name, 'port'],
-        message: `${BOTH}, so each needs a port of its own; write ${OWN_PORT} here, and listen on that port`,
+        message: `${BOTH}, so each needs a port of its own; write ${OWN_PORT} here and listen on that port, or add "network: private"`,
       })),
-    ...run.ports.flatMap((mapping, at) =>
-      isFixed(mapping)
-        ? { path: ['ports', at], message: `${BOTH}, so only one could publish this port; publish ${OWN_PORT} instead` }
-        : [],
-    ),
+    ...run.ports.flatMap((mapping, at) => {
+      if (!isFixed(mapping) || (isPrivate && FORWARDABLE.test(mapping))) return []
+      const remedy = isPrivate
+        ? 'publish it over TCP or UDP on an IPv4 address'
+        : `publish ${OWN_PORT} instead, or add "network: private"`
+      return { path: ['ports', at], message: `${BOTH}, so only one could publish this port; ${remedy}` }
+    }),
+    // The checks of a private container go to its own address.
+    ...(isPrivate ? [] : sharedCheckProblems(run)),
   ]
-  const checks = [
-    ...run.checks.map((check, at) => ({ ...check, path: ['checks', at] })),
-    ...services.flatMap(([name, { checks }]) =>
-      checks.map((check, at) => ({ ...check, path: ['services', name, 'checks', at] })),
-    ),
-  ]
-  const reachesOwnPort = checks.some(({ http, tcp, exec }) => (http ?? tcp ?? exec)!.includes(PORT_VARIABLE))
-  const fixed = checks.find(isOnThisHost)
-  if (fixed !== undefined && !reachesOwnPort)
-    problems.push({
-      path: fixed.path,
-      message: `${BOTH}, so the old one would answer this check; listen on ${OWN_PORT}, and check that port`,
-    })
-  if (services.length > 0 && checks.length === 0)
+  if (services.length > 0 && checksOf(run).length === 0)
     problems.push({
       path: ['services'],
-      message: `with "order: start-first", a check must tell when the new instance can take the traffic; add one to run.checks, such as "http: http://127.0.0.1:${OWN_PORT}/"`,
+      message: `with "order: start-first", a check must tell when the new instance can take the traffic; add one to run.checks`,
     })
   return problems
 }
+
+/** Finds a check of the host's address, unless another check tells the instances apart. */
+export function sharedCheckProblems(run: Run): RunProblem[] {
+  const checks = checksOf(run)
+  const fixed = checks.find(isOnThisHost)
+  if (
+    fixed === undefined ||
+    checks.some(({ http, tcp, exec }) => /FLEET_(PORT|PRIVATE_ADDRESS)/.test((http ?? tcp ?? exec)!))
+  )
+    return []
+  const own = run.network === 'private' ? '${FLEET_PRIVATE_ADDRESS}' : OWN_PORT
+  return [
+    { path: fixed.path, message: `${BOTH}, so the old one would answer this check; listen on ${own}, and check that` },
+  ]
+}
+
+const checksOf = ({ checks, services }: Run): (RunSettings['checks'][number] & Pick<RunProblem, 'path'>)[] => [
+  ...checks.map((check, at) => ({ ...check, path: ['checks', at] })),
+  ...Object.entries(services).flatMap(([name, { checks }]) =>
+    checks.map((check, at) => ({ ...check, path: ['services', name, 'checks', at] })),
+  ),
+]
 
 /** Whether a port mapping names the host's port. */
 const isFixed = (mapping: string): boolean =>

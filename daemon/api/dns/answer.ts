@@ -1,6 +1,8 @@
+import { isIPv4 } from 'node:net'
 import type { Answer, Question } from 'dns-packet'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { isReachable, type Random } from '../../../protocol/index.ts'
+import type { PrivateNames } from '../../host/private-network/index.ts'
 import { hostsOf } from '../../host/services/index.ts'
 import { rankedInstances } from './subset.ts'
 
@@ -17,7 +19,7 @@ const MAX_ANSWERS = 256
  * Names that have subdomains but no records. They get an empty answer, because NXDOMAIN would tell a resolver that
  * nothing exists below them (RFC 8020).
  */
-const BRANCHES = new Set(['', 'node', 'service', '_tcp.service', '_udp.service'])
+const BRANCHES = new Set(['', 'node', 'service', '_tcp.service', '_udp.service', 'stack', 'instance'])
 
 /** Response codes of RFC 1035, 4.1.1. */
 export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemented: 4, refused: 5 } as const
@@ -54,6 +56,7 @@ interface Lookup {
   readonly members: readonly MemberSnapshot[]
   readonly random: Random
   readonly self: string
+  readonly names: PrivateNames | undefined
   /** The group to search. If undefined, the whole fleet is searched. */
   readonly group?: string
 }
@@ -62,13 +65,19 @@ interface Lookup {
  * Answers one DNS question. Names are case-insensitive (RFC 4343). `self`, this node's id, determines which instances
  * are returned when a service has too many for one response.
  */
-export function answer(question: Question, members: readonly MemberSnapshot[], random: Random, self = ''): DnsResult {
+export function answer(
+  question: Question,
+  members: readonly MemberSnapshot[],
+  random: Random,
+  self = '',
+  names?: PrivateNames,
+): DnsResult {
   const name = question.name.replace(/\.$/, '')
   if (name.toLowerCase() === ZONE)
     return question.type === 'SOA' ? { ...none(RCODE.ok), answers: [SOA], authorities: [] } : none(RCODE.ok)
   const labels = below(ZONE, name)
   if (labels === undefined) return { ...none(RCODE.refused), authorities: [] }
-  const lookup = { question, members, random, self }
+  const lookup = { question, members, random, self, names }
   // Try every way to parse the name: group and node names may contain dots, and a group may be called `node`.
   const results = [
     ofLabels(labels, lookup),
@@ -106,9 +115,21 @@ function ofLabels(asked: string, lookup: Lookup): DnsResult {
   if (BRANCHES.has(labels)) return none(RCODE.ok)
   const node = below('node', labels)
   if (node !== undefined) return ofNode(node, lookup)
+  if (/\.(stack|instance)$/.test(labels) && lookup.group === undefined) return ofPrivateName(labels, lookup)
   const [, strict, protocol, plain] = /^(?:_([a-z0-9-]+)\._(tcp|udp)|([a-z0-9-]+))\.service$/.exec(labels) ?? []
   const service = strict ?? plain
   return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, lookup)
+}
+
+/** Answers `APP.STACK.stack`, `instances.APP.STACK.stack` and `10-48-1-18.instance`. */
+function ofPrivateName(labels: string, { question: { name, type }, names }: Lookup): DnsResult {
+  const own = below('instance', labels)?.replaceAll('-', '.')
+  const found = names?.lookUp(labels.replace(/^instances\.(?=.+\..+\.stack$)/, ''))
+  const isList = labels.split('.').length === 4
+  const addresses =
+    own !== undefined && isIPv4(own) && names ? [own] : found && (isList ? found.instances : [found.address])
+  if (addresses === undefined) return none(/^[^.]+\.stack$/.test(labels) ? RCODE.ok : RCODE.unknown)
+  return some(addresses.flatMap(v4 => addressesOf(name, type, { v4, v6: undefined })))
 }
 
 function ofNode(node: string, { question: { name: asked, type }, members, group }: Lookup): DnsResult {
@@ -126,22 +147,30 @@ function ofNode(node: string, { question: { name: asked, type }, members, group 
 }
 
 function ofService(service: string, protocol: string | undefined, lookup: Lookup): DnsResult {
-  const { question, members, random, self, group } = lookup
+  const { question, members, random, self, group, names } = lookup
   const { name, type } = question
   const all = rankedInstances(members, service, self).filter(
-    instance => instance.protocol === (protocol ?? instance.protocol) && instance.group === (group ?? instance.group),
+    instance =>
+      instance.protocol === (protocol ?? instance.protocol) &&
+      instance.group === (group ?? instance.group) &&
+      (instance.address === undefined || instance.group === names?.group()),
   )
+  // A private service has one address, which stays while its instances come and go.
+  const isPrivate =
+    type !== 'SRV' && (group ?? names?.group()) === names?.group() && all.every(each => each.address !== undefined)
+  const stable = isPrivate ? names?.lookUp(`${service}.service`) : undefined
+  if (stable !== undefined) return some(addressesOf(name, type, { v4: stable.address, v6: undefined }))
   // Only an unknown service gets NXDOMAIN. A service whose instances are all unhealthy gets an empty answer.
   if (all.length === 0) return none(RCODE.unknown)
   const ranked: Answer[] = []
   const additionals: Answer[] = []
-  for (const { available, addresses, node, port, weight } of all) {
+  for (const { available, addresses, node, port, weight, address } of all) {
     if (ranked.length === MAX_ANSWERS) break
     if (!available) continue
     const hosts = { v4: addresses.find(host => !host.includes(':')), v6: addresses.find(host => host.includes(':')) }
     if (type === 'SRV') {
       // Use the node id in the SRV target, because node names need not be unique.
-      const target = `${node}.node.${ZONE}`
+      const target = address === undefined ? `${node}.node.${ZONE}` : `${address.replaceAll('.', '-')}.instance.${ZONE}`
       ranked.push({ type, name, ttl: TTL, data: { priority: 0, weight, port, target } })
       additionals.push(...addressesOf(target, 'A', hosts), ...addressesOf(target, 'AAAA', hosts))
     } else ranked.push(...addressesOf(name, type, hosts))

@@ -1,6 +1,7 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Millis, Random } from '../../../protocol/index.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
+import type { PrivateNames } from '../../host/private-network/index.ts'
 import { indexServices } from '../../host/services/index.ts'
 import { answer } from './answer.ts'
 import { respond, type Transport } from './packets.ts'
@@ -12,6 +13,7 @@ export interface ResponderInit {
   /** This node's id. */
   readonly self: string
   readonly members: () => readonly MemberSnapshot[]
+  readonly names?: PrivateNames | undefined
   readonly now: () => Millis
   readonly random: Random
 }
@@ -19,7 +21,7 @@ export interface ResponderInit {
 /** Returns the response to a packet, or undefined if the packet should be dropped. */
 export type Responder = (packet: Uint8Array, transport: Transport) => Promise<Uint8Array | undefined>
 
-export function createResponder({ self, members, now, random }: ResponderInit): Responder {
+export function createResponder({ self, members, names, now, random }: ResponderInit): Responder {
   let known: Promise<readonly MemberSnapshot[]> | undefined
   let expiresAt = Number.NEGATIVE_INFINITY
   async function refresh(): Promise<readonly MemberSnapshot[]> {
@@ -37,6 +39,6 @@ export function createResponder({ self, members, now, random }: ResponderInit): 
     if (known === undefined || now() >= expiresAt) known = refresh()
     const list = await known
     await yieldIfBusy()
-    return respond(packet, transport, question => answer(question, list, random, self))
+    return respond(packet, transport, question => answer(question, list, random, self, names))
   }
 }

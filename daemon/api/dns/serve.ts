@@ -4,7 +4,11 @@ import type { ServerDeps } from '../deps.ts'
 import type { Dns } from './server.ts'
 
 /** Loads and starts the DNS server if `--dns` is set. */
-export async function serveDns({ node, cluster }: ServerDeps, random: Random, log: Logger): Promise<Dns | undefined> {
+export async function serveDns(
+  { node, cluster, host }: ServerDeps,
+  random: Random,
+  log: Logger,
+): Promise<Dns | undefined> {
   if (node.config.dns === undefined) return undefined
   const { createDns } = await import('./index.ts')
   const members = () => cluster.members()?.members() ?? []
@@ -12,6 +16,7 @@ export async function serveDns({ node, cluster }: ServerDeps, random: Random, lo
     address: node.config.dns,
     self: cluster.network.self,
     members,
+    names: host.privateNames,
     now: node.now,
     random,
     log,

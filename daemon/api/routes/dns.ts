@@ -8,13 +8,19 @@ import type { ApiHandlers } from '../http/index.ts'
 const STARTING_MS = 5_000
 
 /** The route that fleetd-resolver uses to resolve `.fleet` DNS names. */
-export function dnsHandlers({ node: { now }, cluster }: ServerDeps) {
+export function dnsHandlers({ node: { now }, cluster, host }: ServerDeps) {
   const startedAt = now()
   const members = () => cluster.members()?.members() ?? []
   let responder: Promise<Responder> | undefined
   const load = async (): Promise<Responder> => {
     const { createResponder } = await import('../dns/responder.ts')
-    return createResponder({ self: cluster.network.self, members, now, random: seededRandom(randomInt(2 ** 32)) })
+    return createResponder({
+      self: cluster.network.self,
+      members,
+      names: host.privateNames,
+      now,
+      random: seededRandom(randomInt(2 ** 32)),
+    })
   }
   return {
     async 'GET /v1/dns'({ query: { query, transport } }) {

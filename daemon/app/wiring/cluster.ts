@@ -70,6 +70,7 @@ export function createCluster(
     hooks: {
       enterGroup: host.enterGroup,
       services: host.shared.services.offered,
+      privateNetwork: () => host.privateNetwork?.record(),
       followEvents: handlers.follow,
       async joined(group) {
         health.changed()

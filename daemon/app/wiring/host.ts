@@ -3,6 +3,7 @@ import { wallClock } from '../../base/clock.ts'
 import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import { openPortGuard } from '../../host/ports/index.ts'
+import type { PrivateNetwork } from '../../host/private-network/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { usableAddresses } from '../../network/addresses/advertised.ts'
 import {
@@ -47,10 +48,13 @@ import { createJobs, createOneOffs, type OneOffs } from '../../rollout/jobs/inde
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
 import type { ImageServices } from './images.ts'
+import { localView, openNetwork } from './private-network.ts'
 
 /** The components that run this host's apps, monitor them, and take the host out of service. */
 export interface HostParts {
   readonly shared: HostServices
+  /** Undefined under an unprivileged daemon. */
+  readonly privateNetwork: PrivateNetwork | undefined
   readonly logs: Logs
   readonly oneOffs: OneOffs
   readonly appPeers: AppPeers
@@ -111,10 +115,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   node.documents.onPolicyChange(layers.consentChanged)
   const consents = await createConsents(node, config.name, layers.consentChanged)
   const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
+  const privateNetwork = await openNetwork(context)
+  const releaseServices = (): void => {
+    for (const [name, driver] of layers.drivers) services.release(name, driver.settings().services)
+  }
   /** Updates services, health, host promises and jobs after a layer or the host's drain state has changed. */
   const onChange = (): void => {
-    for (const [name, driver] of layers.drivers) services.release(name, driver.settings().services)
+    releaseServices()
     health.changed()
+    privateNetwork?.changed()
     promises.reconsider()
     jobs.changed()
   }
@@ -142,6 +151,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     ...resources,
     isolation,
     ports,
+    network: privateNetwork,
     usableAddresses: () => usableAddresses(config),
     dataOwners,
     forbidDowngrade: () => dataDir.forbidDowngrade('0.3'),
@@ -233,10 +243,14 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const reboots = await createReboots(node, { ...maintenance, groups: ledger, downtime })
   const { replicator, hints } = imageServices
   health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, drains, evacuation })
+  // The first member record must name the running instances, or other hosts would stop sending to them.
+  releaseServices()
+  privateNetwork?.watch(() => localView(layers, services, state.isOutOfService()))
   layers.markLoaded()
   const formerGroups = await openFormerGroups(node, ledger)
   return {
     shared,
+    privateNetwork,
     logs,
     oneOffs,
     appPeers,
@@ -286,6 +300,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       await evidence.stop()
       await layers.stop({ leave })
       await ports?.stop()
+      await privateNetwork?.stop({ leave })
       services.stop()
     },
   }

@@ -142,7 +142,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     if (change.tags !== undefined) assertHostTags(change.tags)
     // Validate the new record first. If it were too large or had tags that the invite forbids, peers would reject it,
     // and this node could no longer refute suspicions.
-    if (change.tags !== undefined || change.needsUpgrade !== undefined) {
+    if (change.tags !== undefined || change.needsUpgrade !== undefined || change.network !== undefined) {
       const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
       openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
     }

@@ -9,6 +9,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
+import type { PrivateInstance } from './private-network.ts'
 import type { ProgramState } from './program-state.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
@@ -49,6 +50,8 @@ export interface FlipOptions {
 export interface ReleasedService extends Omit<RunSettings['services'][string], 'port' | 'checks'> {
   readonly name: string
   readonly port: number
+  /** Set on the private network. */
+  readonly address?: string | undefined
   /** The result of the service's own checks. */
   readonly health: Health
 }
@@ -59,6 +62,7 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly services: readonly ReleasedService[]
   /** The FLEET_PORT of each instance. */
   readonly ownPorts: readonly number[]
+  readonly privateInstances: readonly PrivateInstance[]
   /** True if the settings come from a release instead of the host's configuration. */
   readonly fromRelease: boolean
   /** True if the configured run settings differ from the active ones. The next rollout or restart applies them. */
@@ -85,6 +89,7 @@ export const fixedSettings = ({
   unit,
   services: [],
   ownPorts: [],
+  privateInstances: [],
   fromRelease: false,
   changed: false,
   undeployed: false,

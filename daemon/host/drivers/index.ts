@@ -36,6 +36,16 @@ export { FreePorts } from './free-ports.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { stopLostPrograms } from './lost-programs.ts'
+export {
+  APP_SUBNET_SIZE,
+  assertForwardsAreFree,
+  instanceAddressesIn,
+  NETWORK_DRAIN_MS,
+  type NetworkAccess,
+  type NetworkPlace,
+  type PortForward,
+  type PrivateInstance,
+} from './private-network.ts'
 export { DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from './process/accounts.ts'
 export { AppGroup, CGROUPS } from './process/cgroups.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'

@@ -3,6 +3,7 @@ import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/in
 import type { CheckShell } from './checks/health.ts'
 import type { DataOwners } from './data/data-owners.ts'
 import type { FreePorts } from './free-ports.ts'
+import type { Attached, NetworkAccess } from './private-network.ts'
 import type { Colour } from './process/colours.ts'
 import type { OwnUsers } from './process/own-users.ts'
 import type { Invocation } from './process/program.ts'
@@ -36,6 +37,8 @@ export interface ProgramHost {
   readonly isolation?: Isolation
   /** Absent under an unprivileged daemon. */
   readonly ports?: PortLimits | undefined
+  /** Absent under an unprivileged daemon. */
+  readonly network?: NetworkAccess | undefined
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
@@ -84,6 +87,8 @@ export interface ProgramInstance {
   readonly fromRelease: boolean
   /** Absent for a one-off command. */
   readonly colour?: Colour
+  /** Set if the app is on the private network. */
+  readonly attached?: Attached | undefined
   /** `run.env`, the secrets and the FLEET_ variables. */
   readonly env: Readonly<Record<string, string>>
 }

@@ -1,7 +1,9 @@
 import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
 import { FREE_PORTS } from './free-ports.ts'
+import { addressIn, checkingContainer, networkPlaceOf, requireNetwork } from './private-network.ts'
 import { isOwnUser, isRoot, OWN_USER, withOwnId } from './process/accounts.ts'
+import type { Colour } from './process/colours.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
 import { fillTemplates, inheritedByContainer, inheritedByProgram } from './variables/env-templates.ts'
@@ -25,6 +27,8 @@ export interface RuntimePlacement {
   readonly variables: Variables
   /** Values to use instead of the current ones for variables that describe the host, such as FLEET_ADDRESS. */
   readonly given: Variables
+  /** The instance whose private address the workload gets. The default is blue. */
+  readonly colour?: Colour
 }
 
 export function createRuntimes(init: RuntimeInit): Runtimes {
@@ -46,9 +50,18 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     return runtime === 'container' ? withOwnId(user, id) : user
   }
 
+  async function attach(workload: Workload, colour: Colour): Promise<ProgramInstance['attached']> {
+    const place = networkPlaceOf(layer, workload)
+    if (place === undefined) return undefined
+    const subnet = await requireNetwork(host.network).attach(place)
+    return { ...place, subnet, address: addressIn(subnet, colour) }
+  }
+
   return {
     of: ({ runtime }) => runtimes[runtime],
     async verify({ runtime, run, secrets, fromRelease }) {
+      const place = networkPlaceOf(layer, { runtime, run })
+      if (place !== undefined) await requireNetwork(host.network).verify(place)
       const variables = await hostVariables()
       const [missing] = fromRelease ? missingTags(run, variables) : []
       if (missing !== undefined)
@@ -69,21 +82,32 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     async warnings({ runtime, run }, pid) {
       const problem = await runtimes[runtime]?.limitProblem?.(run, pid)
       const onPorts = runtime === 'process' && pid !== undefined ? await host.ports?.warnings(layer, pid) : undefined
-      return [...(problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]), ...(onPorts ?? [])]
+      const onNetwork = run.network === 'private' ? host.network?.warnings() : undefined
+      return [
+        ...(problem === undefined ? [] : [`fleetd cannot enforce run.resources: ${problem}`]),
+        ...(onPorts ?? []),
+        ...(onNetwork ?? []),
+      ]
     },
-    async instance(workload, { image, slot, variables, given }, signal) {
+    async instance(workload, { image, slot, variables, given, colour = 'blue' }, signal) {
       const { runtime, secrets, fromRelease } = workload
       const user = await userOf(workload)
       const template = user === undefined ? workload.run : { ...workload.run, user }
-      const ofHost = { ...(await hostVariables()), ...given }
-      const run = expandRun(template, { ...ofHost, ...variables })
+      const attached = await attach(workload, colour)
+      const ofHost = {
+        ...(await hostVariables()),
+        ...given,
+        ...(attached && { FLEET_PRIVATE_ADDRESS: attached.address }),
+      }
+      const expanded = expandRun(template, { ...ofHost, ...variables })
+      const run = attached?.runtime === 'container' ? checkingContainer(expanded, attached.address) : expanded
       const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }
       const filled =
         run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
       // Do not add the expanded templates to `run.env`. They may contain secrets, and the container runtime treats the
       // values in `run.env` as safe to put on a command line.
       const env = { ...ofHost, ...run.env, ...filled, ...overriding }
-      return { image, slot, run, fromRelease, env }
+      return { image, slot, run, fromRelease, env, attached }
     },
   }
 }

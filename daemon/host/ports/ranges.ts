@@ -56,7 +56,9 @@ export function declaredPorts({
   ports,
   services,
   checks,
-}: Pick<RunSettings, 'ports' | 'services' | 'checks'>): PortRange[] {
+  network,
+}: Pick<RunSettings, 'ports' | 'services' | 'checks' | 'network'>): PortRange[] {
+  if (network === 'private') return ports.flatMap(publishedPorts)
   const checked = checks.flatMap(check => endpointOf(check) ?? []).filter(({ host }) => isLocalAddress(host))
   return [
     ...ports.flatMap(publishedPorts),

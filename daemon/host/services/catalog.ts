@@ -10,12 +10,15 @@ import {
 import { mapInTurns, sortInTurns } from '../../base/turns.ts'
 import { endpointOf } from '../../network/index.ts'
 
+export const ipAddressesOf = (addresses: readonly Address[]): string[] =>
+  addresses.flatMap(address => hostOf(address) ?? [])
+
 /** The first IPv4 and the first IPv6 address that a member advertises. */
 export function hostsOf(addresses: readonly Address[]): {
   readonly v4: string | undefined
   readonly v6: string | undefined
 } {
-  const hosts = addresses.flatMap(address => hostOf(address) ?? [])
+  const hosts = ipAddressesOf(addresses)
   return { v4: hosts.find(isIPv4), v6: hosts.find(host => host.includes(':')) }
 }
 
@@ -98,25 +101,27 @@ function instancesOn(member: MemberSnapshot): readonly ServiceInstance[] {
   const { id: node, name: nodeName, status, zone, group, tags, taint } = member
   const { v4, v6 } = hostsOf(member.addresses)
   const addresses = [v4, v6].filter(host => host !== undefined)
-  const instances = member.services.map(({ name: service, port, protocol, health, weight }): ServiceInstance => {
-    const available = isAvailable({ status, health, weight })
-    return {
-      service,
-      port,
-      protocol,
-      addresses,
-      node,
-      nodeName,
-      status,
-      zone,
-      group,
-      tags,
-      taint,
-      health,
-      weight,
-      available,
-    }
-  })
+  const instances = member.services.map(
+    ({ name: service, port, protocol, health, weight, address }): ServiceInstance => {
+      const available = isAvailable({ status, health, weight })
+      return {
+        service,
+        port,
+        protocol,
+        ...(address === undefined ? { addresses } : { addresses: [address], address }),
+        node,
+        nodeName,
+        status,
+        zone,
+        group,
+        tags,
+        taint,
+        health,
+        weight,
+        available,
+      }
+    },
+  )
   byMember.set(member, instances)
   return instances
 }

@@ -48,6 +48,7 @@ interface Offer extends Omit<ServicesConfig[string], 'checks'> {
   readonly name: string
   /** The result of the service's own checks. */
   readonly health: Health
+  readonly address?: string | undefined
 }
 
 export function createServices({ config, layer, drained, setting, onChange }: ServicesInit): Services {
@@ -72,7 +73,10 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   const unlessEmpty = <T>(list: T[]): T[] | undefined => (list.length === 0 ? undefined : list)
 
   return {
-    offered: () => unlessEmpty(offers().map(({ name, port, protocol }) => ({ name, port, protocol }))),
+    offered: () =>
+      unlessEmpty(
+        offers().map(({ name, port, protocol, address }) => ({ name, port, protocol, ...(address && { address }) })),
+      ),
     layerOf: service => {
       const offer = offers().find(({ name }) => name === service)
       return offer && (offer.layer ?? null)

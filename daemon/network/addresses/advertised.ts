@@ -7,7 +7,7 @@ import { type DefaultRoute, defaultRoutes, readKernelFile, rowsOf } from './rout
 
 /** Matches container and VM interfaces, whose addresses are the same on many hosts or unreachable from outside. */
 const CONTAINER_INTERFACE =
-  /^(docker|br-[0-9a-f]{12}$|podman|cni|virbr|lx[cd]br|incusbr|mpqemubr|vboxnet|vmnet|veth|cali|cilium_|flannel|kube-|nodelocaldns|fleetd-dns|tunl0|vxlan\.calico|weave)/
+  /^(docker|br-[0-9a-f]{12}$|podman|cni|virbr|lx[cd]br|incusbr|mpqemubr|vboxnet|vmnet|veth|cali|cilium_|flannel|kube-|nodelocaldns|fleetd-|tunl0|vxlan\.calico|weave)/
 const VPN_INTERFACE = /^(tun|tap|utun|wg|tailscale|zt|nebula|ppp|ipsec)/
 /** IFA_F_TEMPORARY, IFA_F_DADFAILED and IFA_F_DEPRECATED, from linux/if_addr.h. */
 const SHORT_LIVED_FLAGS = 0x01 | 0x08 | 0x20

@@ -31,6 +31,7 @@ import type { Images } from '../../images/index.ts'
 import { type HostApps, runningWorkload } from './host-apps.ts'
 import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
+import { assertMayJoinStack } from './stack-owners.ts'
 import {
   type AppPlace,
   type Delegate,
@@ -177,6 +178,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       await assertMayMount(layer, workload, deployer, installed)
       await assertPortsAreFree(layer, workload, deployer, installed)
       assertMayOffer(await serviceClashes(release, labels().group, init.services, signal), deployer, placeOf(layer))
+      await assertMayJoinStack(workload, installed[0], deployer, placeOf(layer), init.services, signal)
     },
     async needsOwnUser({ layer, image, workload }, current) {
       // Without the image, the workload comes from saved settings, which already hold the answer.

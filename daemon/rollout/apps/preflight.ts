@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import {
+  capabilitiesOfMembers,
   FleetError,
   type HostVerdict,
   LIMITS,
@@ -10,7 +11,9 @@ import {
 import { LAYERS } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import {
+  assertForwardsAreFree,
   createRuntimes,
+  expandRun,
   isOwnUser,
   isRoot,
   type LayerConfig,
@@ -34,7 +37,7 @@ const refuse = (message: string): never => {
 
 /** Creates the preflight check. It runs before anything is changed, and reports why this host cannot run a release. */
 export function createPreflight(
-  { network, log }: NodeContext,
+  { network, directory: members, labels, log }: NodeContext,
   init: PreflightInit,
 ): (question: Preflight, signal: AbortSignal) => Promise<HostVerdict> {
   const { config, host, layers, services } = init
@@ -52,12 +55,15 @@ export function createPreflight(
     verifyServices(layer, Object.keys(workload.run.services))
     const directory = join(config.dataDir, LAYERS, layer)
     const runtimes = createRuntimes({ node: network.self, layer, directory, host, log })
+    if (workload.run.network === 'private') verifyGroup()
     await runtimes.verify(workload)
     const foreignData = await host.dataOwners?.conflict(layer)
     if (foreignData !== undefined) refuse(foreignData)
     const conflict = await portConflict(workload, { layers: others, configured: config.layers, host })
     if (conflict !== undefined) refuse(conflict)
     await host.secrets.resolve(workload.secrets, signal)
+    const [variables, running] = [await host.variables(), await runningWorkload(init, layer)]
+    await assertForwardsAreFree(expandRun(workload.run, variables), running && expandRun(running.run, variables))
     const { user } = workload.run
     const isIgnored = user !== undefined && !isOwnUser(user) && workload.runtime === 'process' && !isRoot()
     const notes = isIgnored
@@ -79,6 +85,12 @@ export function createPreflight(
     return mayChangeUser
       ? [`if this release runs as another user, this update uses stop-first, because FLEET_DATA has one owner`]
       : []
+  }
+
+  function verifyGroup(): void {
+    const [old] = capabilitiesOfMembers(members.inGroup(labels().group)).lacking('joinsPrivateNetwork')
+    if (old !== undefined)
+      refuse(`"network: private" needs a newer fleetd on every host of the group; upgrade ${old.name}`)
   }
 
   function verifyServices(layer: string, names: readonly string[]): void {

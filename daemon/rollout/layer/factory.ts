@@ -1,8 +1,15 @@
 import type { LaunchToken } from '../../../protocol/index.ts'
 import { AGENT, APP, IN_PLACE, SURGE, systemStrategy } from '../../../rollout/index.ts'
+import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { MonitoredLayer } from '../../host/drift/index.ts'
-import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
+import {
+  createDriver,
+  type Driver,
+  type LayerConfig,
+  NETWORK_DRAIN_MS,
+  type ProgramHost,
+} from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -137,7 +144,10 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
         downtime: init.downtime,
         onHealth: () => layers.healthChanged(name),
         apps: () => appsOn(layers.all.filter(each => (each.status().digest ?? each.wanted()) !== null)),
-        quiesce: signal => shared.services.quiesce(driver.surge === undefined ? name : null, signal),
+        async quiesce(signal) {
+          const byName = pause(driver.settings().privateInstances.length > 0 ? NETWORK_DRAIN_MS : 0, signal)
+          await Promise.all([shared.services.quiesce(driver.surge === undefined ? name : null, signal), byName])
+        },
         onChange: init.onChange,
         onFlip() {
           watchForDrift(name)

@@ -23,6 +23,10 @@ const RUN: Notes = {
     text: "`auto` for a user that no other app has, or `USER` or `USER:GROUP`, as names or numbers. Apps that share a user can read each other's data and secrets. A daemon that is not root runs every program as itself. For a container, this is a user inside it.",
     default: "`nobody`, or a container image's user",
   },
+  network: {
+    text: 'With `private`, the app gets an address on the [private network](../guides/private-network.md). Only its own stack reaches it, apart from its `services` and `ports`. The checks and services of a container then use its own ports.',
+    default: '`private` in a `stack`, otherwise `host`',
+  },
   secrets:
     'The names of the secrets that the program gets as environment variables. Store each with `fleetctl secret set NAME`. A name cannot be in `env` too.',
   services: {
@@ -99,6 +103,8 @@ const FILE: Notes = {
     default: 'every host of the group',
     keys: PLACEMENT,
   },
+  stack:
+    'Apps of one stack reach each other on any port, by their `name`. The app and its image are called `STACK-NAME`.',
   rollout: { text: 'How fast the hosts take a new release, and when it is rolled back.', keys: ROLLOUT },
 }
 

@@ -67,6 +67,14 @@ const REWORDED: Notes = {
     text: 'The only users that deployed programs may run as, besides `auto`. `root` also lets containers mount paths of the host.',
     default: 'any user but root and those with a privileged group, such as `docker` or `sudo`',
   },
+  network: {
+    text: 'The [private network](../guides/private-network.md), which a host joins once its group has an app there.',
+    keys: {
+      range:
+        'The addresses of the private network. Every host of a group needs the same range, and takes 256 addresses for each 15 apps.',
+      port: { text: "WireGuard's UDP port.", default: 'the port in `listen`' },
+    },
+  },
   relay: 'Use and provide relays for members behind NAT. It is always off with `lanOnly`.',
 }
 

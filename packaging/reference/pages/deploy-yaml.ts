@@ -19,6 +19,7 @@ const VARIABLES: Readonly<Record<(typeof settings.HOST_VARIABLES)[number] | 'FLE
   FLEET_IMAGE: "The release's digest. In a hook, it is that of the new release.",
   FLEET_IMAGE_CURRENT: 'The digest of the release in the current slot.',
   FLEET_SLOT: 'The name of the current slot, not its path.',
+  FLEET_PRIVATE_ADDRESS: "The instance's address, if the app is on the private network.",
   FLEET_PORT:
     'A free port from 20000 to 23999 for this instance, if the settings name the variable. It can also be the `port` of a service.',
 }
@@ -67,7 +68,7 @@ function runSections({ description, shape }: Key): string[] {
   const keys = keysIn(shape)
   const parts: Record<string, string[]> = {
     Containers: Object.keys(settings.containerFields),
-    Services: ['services'],
+    'Network and services': ['network', 'services'],
     Stopping: ['stopSignal', 'stopTimeout', 'killMode', 'hooks'],
     'Slots and drift': ['keep', 'drift', 'maxAge'],
   }

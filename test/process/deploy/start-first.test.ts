@@ -4,19 +4,12 @@ import { type ChildProcess, execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import {
-  busyboxImage,
-  PODMAN_NEEDS,
-  privatePodman,
-  STATIC_BUSYBOX,
-  tarOf,
-  writeFiles,
-} from '../../support/containers.ts'
+import { busyboxImage, PODMAN_NEEDS, STATIC_BUSYBOX, tarOf, writeFiles } from '../../support/containers.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
-import { DOCKER_NEEDS, startDocker } from '../../support/docker.ts'
+import { DOCKER_NEEDS } from '../../support/docker.ts'
 import { FULL } from '../../support/full.ts'
 import { copyIngress } from '../../support/ingress.ts'
-import { ISOLATED_HOST_NEEDS, startIsolatedHost, startResolver } from '../../support/isolated-host.ts'
+import { ISOLATED_HOST_NEEDS, startEngineHost, startResolver } from '../../support/isolated-host.ts'
 import { underLoad } from '../../support/load.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
@@ -33,29 +26,10 @@ sleep "$START_SECONDS" & wait $!
 busybox httpd -f -p "$PORT" -h www & wait $!`
 const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\r\\n"'
 
-async function startHost(kind: string, dir: string): Promise<{ within: readonly string[]; close(): unknown }> {
-  if (kind === 'docker') {
-    const docker = await startDocker()
-    // Break podman's configuration, because the daemon would otherwise prefer podman to Docker.
-    await writeFiles(dir, { 'broken.conf': '[' })
-    return { ...docker, within: [...docker.within, `CONTAINERS_CONF=${join(dir, 'broken.conf')}`] }
-  }
-  const closePodman = kind === 'podman' ? await privatePodman() : undefined
-  const { within, close } = await startIsolatedHost(join(dir, 'host'))
-  return {
-    within,
-    async close() {
-      if (kind === 'podman') execFileSync(within[0]!, [...within.slice(1), 'podman', 'rm', '-af', '--time=0'])
-      close()
-      await closePodman?.()
-    },
-  }
-}
-
 describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([kind, needs]) => {
   if (lacks('caddy', 'curl', ...ISOLATED_HOST_NEEDS, ...needs)) return void test.skip('cannot run on this machine')
   let box: Sandbox
-  let host: Awaited<ReturnType<typeof startHost>>
+  let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
   let resolver: ChildProcess
 
@@ -114,7 +88,7 @@ describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([k
 
   beforeAll(async () => {
     box = await sandbox()
-    host = await startHost(kind, box.dir)
+    host = await startEngineHost(kind, join(box.dir, 'host'))
     daemon = await box.start({ name: 'n0', group: 'web', init: true, within: host.within })
     resolver = startResolver(host.within, daemon.socket)
     const env = { DOMAIN: 'shop.example.com', SERVICE: 'web', CERTIFICATES: 'internal', HOLD: '0s', HTTP_PORT: 80 }

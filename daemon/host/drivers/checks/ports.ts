@@ -65,7 +65,7 @@ export function mentions({ run }: PortUser, port: number): boolean {
 /** Finds a port that two programs would conflict over. `isLocal` tells whether a check's host is this machine. */
 export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => boolean): number | undefined {
   const checkedBy = (user: PortUser) =>
-    user.run.checks.flatMap(check => {
+    (user.runtime === 'container' && user.run.network === 'private' ? [] : user.run.checks).flatMap(check => {
       const endpoint = endpointOf(check)
       return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
     })

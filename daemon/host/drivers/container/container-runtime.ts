@@ -4,6 +4,7 @@ import pLimit from 'p-limit'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Check, CheckShell } from '../checks/health.ts'
 import type { DataOwners } from '../data/data-owners.ts'
+import { isForwarded } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ExitCause } from '../process/supervisor.ts'
@@ -21,6 +22,7 @@ import { readLayout } from './layout.ts'
 import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
+import { ensureNetwork, networkFlags, pruneNetworks } from './networks.ts'
 import { ContainerProbes, START_CHECK } from './probes.ts'
 import { stopCommandOf } from './stop-command.ts'
 
@@ -129,7 +131,8 @@ export class ContainerRuntime implements Runtime {
     if (colour === 'blue') await this.anonymous.save(image.engine, instance.run.stopTimeout)
     await assertNoDataHidden(mounts, this.data.path)
     await this.claimVolumes(instance)
-    return this.main[colour].invocation(image, instance, mounts, ports)
+    const network = await this.join(image.engine, instance, true)
+    return this.main[colour].invocation(image, instance, mounts, [...ports, ...network])
   }
 
   /**
@@ -142,7 +145,11 @@ export class ContainerRuntime implements Runtime {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
         await this.claimVolumes(instance)
-        const flags = [...(hasInput ? ['--interactive'] : []), ...(hasTerminal ? ['--tty'] : [])]
+        const flags = [
+          ...(hasInput ? ['--interactive'] : []),
+          ...(hasTerminal ? ['--tty'] : []),
+          ...(await this.join(image.engine, instance, false)),
+        ]
         const stopCommand = stopCommandOf(image.engine.name, container.name, instance.run.stopTimeout)
         return { ...(await container.invocation(image, instance, this.plan(instance).mounts, flags)), stopCommand }
       },
@@ -182,7 +189,20 @@ export class ContainerRuntime implements Runtime {
 
   async unload(image: Digest): Promise<void> {
     const engine = await this.engineIfAny()
-    if (engine !== undefined) await this.images.unload(engine, image)
+    if (engine === undefined) return
+    await this.images.unload(engine, image)
+    const { network } = this.init.host
+    if (network !== undefined)
+      await pruneNetworks(engine, () => network.subnets()).catch(error => this.warnOfLeftovers(error))
+  }
+
+  /** Prepares the app's bridge if it is on the private network, and returns the flags that attach a container to it. */
+  private async join(engine: Engine, { attached }: ProgramInstance, isInstance: boolean): Promise<string[]> {
+    if (attached === undefined) return []
+    const network = this.init.host.network!
+    await pruneNetworks(engine, () => network.subnets())
+    await ensureNetwork(engine, attached.subnet)
+    return networkFlags(engine, attached, isInstance)
   }
 
   private async accessOf(instance: ProgramInstance): Promise<ReturnType<typeof accessFor>> {
@@ -227,7 +247,7 @@ export class ContainerRuntime implements Runtime {
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
     const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
-    return { mounts, ports: workload.run.ports.map(publishFlag) }
+    return { mounts, ports: workload.run.ports.filter(port => !isForwarded(workload.run, port)).map(publishFlag) }
   }
 
   private async loaded({ image, slot }: ProgramInstance): Promise<LoadedImage> {

@@ -34,10 +34,14 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
 
   async function shell(instance: ProgramInstance): Promise<Shell> {
     const account = await accountOf(instance)
+    const { attached } = instance
+    if (attached !== undefined) await host.network!.attach(attached, account?.uid ?? 0)
     const isolated = instance.fromRelease || account !== undefined
     const defaults = {
       ...(isolated ? { HOME: data } : {}),
       ...(account === undefined ? {} : { USER: account.name, LOGNAME: account.name }),
+      // A program shares the host's resolv.conf, so its stack's plain names need this search domain.
+      ...(attached && { LOCALDOMAIN: `${attached.stack}.stack.fleet` }),
       // Root can write to a read-only slot, so disable Python's bytecode cache, which would be reported as drift.
       ...((account?.uid ?? process.geteuid?.()) === 0 ? { PYTHONDONTWRITEBYTECODE: '1' } : {}),
     }

@@ -6,6 +6,7 @@ import { foreignAnswer } from '../checks/port-owner.ts'
 import { endpointOf } from '../checks/ports.ts'
 import type { ProgramData } from '../data/program-data.ts'
 import type { ActiveSettings } from '../driver.ts'
+import { addressIn, forwardsOf, type PrivateInstance } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import { createProgram, type Program, type ProgramSpec } from '../process/program.ts'
 import { DEFAULT_STOP } from '../process/stop-order.ts'
@@ -52,6 +53,8 @@ export class Instance implements MonitoredProgram {
   outdated: string | undefined
   /** The value of FLEET_PORT. A restart keeps it, if it is still free. */
   port: number | undefined
+  /** The private address that the current run was started with. */
+  private address: string | undefined
   private readonly follower: VariableFollower
   /** The settings and environment that the current run was started with. */
   private started: Started | undefined
@@ -82,8 +85,18 @@ export class Instance implements MonitoredProgram {
   services(): ActiveSettings['services'] {
     return Object.entries(this.run().services).flatMap(([name, { checks: _, ...service }]) => {
       const port = service.port === settings.OWN_PORT ? this.port : service.port
-      return port === undefined ? [] : [{ ...service, name, port, health: this.monitor.serviceHealth(name) }]
+      // Without an address, the service would be announced at the host's.
+      if (port === undefined || (this.run().network === 'private' && this.address === undefined)) return []
+      return [{ ...service, name, port, address: this.address, health: this.monitor.serviceHealth(name) }]
     })
+  }
+
+  onNetwork(isServing: boolean): PrivateInstance | undefined {
+    const { attached, run } = this.started?.instance ?? {}
+    if (attached === undefined || run === undefined) return undefined
+    const { subnet, address } = attached
+    const servicePorts = this.services().map(({ port, protocol }) => ({ port, protocol }))
+    return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(run) : [] }
   }
 
   /** The environment for hooks and checks. `image` is the one that they are run for. */
@@ -148,6 +161,7 @@ export class Instance implements MonitoredProgram {
   async poll(): Promise<void> {
     await this.retryResolve()
     await this.followVariables()
+    await this.followAddress()
   }
 
   /** The uid that the running program's start gave FLEET_DATA to, if that is known and the data can be shared. */
@@ -218,6 +232,17 @@ export class Instance implements MonitoredProgram {
     this.monitor.update()
   }
 
+  /** Nothing reaches an address that the host has given up, so this restart needs no permit. */
+  private async followAddress(): Promise<void> {
+    const { host, log } = this.layer.init
+    const attached = this.started?.instance.attached
+    if (attached === undefined || this.program.state().state !== 'running') return
+    const subnet = host.network!.subnetOf(attached)
+    if (subnet !== undefined && addressIn(subnet, this.colour) === this.address) return
+    log.warn({ event: 'address-changed' }, `the private address ${this.address} is gone; restarting the program`)
+    await this.restart()
+  }
+
   private async choosePort({ usesFleetPort }: RunSettings, recorded: string | undefined): Promise<number | undefined> {
     if (usesFleetPort !== true) return undefined
     const { host, layer } = this.layer.init
@@ -230,7 +255,7 @@ export class Instance implements MonitoredProgram {
     })
   }
 
-  private async resolve({ FLEET_PORT, ...recorded }: Variables = {}): Promise<ProgramInstance> {
+  private async resolve({ FLEET_PORT, FLEET_PRIVATE_ADDRESS, ...recorded }: Variables = {}): Promise<ProgramInstance> {
     const { init, context, workloads } = this.layer
     const { slot, digest: image, directory } = this.place()!
     const workload = this.workload()!
@@ -240,7 +265,14 @@ export class Instance implements MonitoredProgram {
     this.outdated = undefined
     // A new instance keeps its environment when its slot becomes current.
     const variables = { FLEET_IMAGE_CURRENT: image, FLEET_SLOT: slot }
-    const resolved = await workloads.resolve(workload, { image, slot: directory, variables, given })
+    const resolved = await workloads.resolve(workload, {
+      image,
+      slot: directory,
+      variables,
+      given,
+      colour: this.colour,
+    })
+    this.address = resolved.attached && (FLEET_PRIVATE_ADDRESS ?? resolved.attached.address)
     const instance = { ...resolved, colour: this.colour }
     const runtime = workloads.runtimes.of(workload)!
     const shell = await runtime.shell(instance)
@@ -248,6 +280,14 @@ export class Instance implements MonitoredProgram {
     if (slot === context.slots.current().slot) await this.layer.data.watch(runtime.hostVolumes?.(instance) ?? [])
     this.started = { instance, given, imageChecks, shell: { ...shell, redact: init.host.secrets.redact } }
     return instance
+  }
+
+  private recordedVariables(): Variables | undefined {
+    const own = {
+      ...(this.port && { FLEET_PORT: `${this.port}` }),
+      ...(this.address && { FLEET_PRIVATE_ADDRESS: this.address }),
+    }
+    return this.started === undefined && Object.keys(own).length === 0 ? undefined : { ...this.started?.given, ...own }
   }
 
   private spec(): ProgramSpec | undefined {
@@ -271,7 +311,7 @@ export class Instance implements MonitoredProgram {
       stopTimeout: this.run().stopTimeout,
       stopMethod: { signal, mode },
       invocation,
-      variables: () => this.started?.given ?? (this.port === undefined ? undefined : { FLEET_PORT: `${this.port}` }),
+      variables: () => this.recordedVariables(),
       onUnrecorded: variables => this.resolveAdopted(variables),
       stop: runtime.stop && (() => runtime.stop!(this.run(), colour)),
       exitCause: async () => runtime.exitCause?.(colour),

@@ -7,6 +7,7 @@ import { pause } from '../../../base/time-limit.ts'
 import type { HealthReport } from '../checks/monitor.ts'
 import type { FlipOptions, HookAnswer, OverlapSteps } from '../driver.ts'
 import { drainWithin, runLayerHook } from '../hooks.ts'
+import { NETWORK_DRAIN_MS } from '../private-network.ts'
 import { COLOURS, type Colour, otherColour } from '../process/colours.ts'
 import { Instance, type LayerParts, type Place } from './instance.ts'
 
@@ -251,7 +252,9 @@ export class Instances implements OverlapSteps {
 
   /** Gives the clients of an instance that no longer gets traffic the time to notice. */
   private async waitForClients(instance: Instance, signal: AbortSignal): Promise<void> {
-    await pause(Math.max(0, ...Object.values(instance.run().services).map(({ drain }) => drain)), signal)
+    const { services, network } = instance.run()
+    const drains = Object.values(services).map(({ drain }) => drain)
+    await pause(Math.max(network === 'private' ? NETWORK_DRAIN_MS : 0, ...drains), signal)
     signal.throwIfAborted()
   }
 

@@ -10,10 +10,11 @@ import type { HealthReport } from '../checks/monitor.ts'
 import { ENGINE_FILES } from '../container/container-runtime.ts'
 import { ProgramData } from '../data/program-data.ts'
 import type { FlipOptions } from '../driver.ts'
+import { assertForwardsAreFree, networkPlaceOf } from '../private-network.ts'
 import type { Pin } from '../slots/pinned-settings.ts'
 import type { Sharing } from '../slots/slot-writer.ts'
 import { type TaskSource, Tasks } from '../tasks/tasks.ts'
-import { DEFAULT_RUN, isSameWorkload, type Workload } from '../workload.ts'
+import { DEFAULT_RUN, expandRun, isSameWorkload, type Workload } from '../workload.ts'
 import type { SupervisedInit } from './instance.ts'
 import { Instances } from './instances.ts'
 import { Workloads } from './workloads.ts'
@@ -100,8 +101,10 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const installed = [workloads.current(), workloads.pinned(image)]
     await this.init.host.isolation?.verify({ layer: this.init.layer, image, workload, installed }, signal)
     await this.init.host.secrets.resolve(workload.secrets, signal)
+    await assertForwardsAreFree(expandRun(workload.run, await this.init.host.variables()), this.instances.current.run())
     // fleetd 0.3 would run the saved settings without understanding them.
-    if (workload.run.usesFleetPort || workload.run.order !== undefined) await this.init.host.forbidDowngrade?.()
+    const { usesFleetPort, order, network } = workload.run
+    if ((usesFleetPort ?? order ?? network) !== undefined) await this.init.host.forbidDowngrade?.()
     // The second instance of an earlier update may still be stopping, in the slot that is about to be filled.
     if (this.instances.all.length > 1) await context.inTurn(() => this.instances.end(signal))
     await this.tasks?.vacate([context.slots.current().directory, context.slots.directoryOf(image)], signal)
@@ -156,6 +159,11 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { digest } = slots.current()
     if (digest === undefined) return
     const workload = this.workloads.current()
+    if (this.tasks?.isPreDeploying() !== true) {
+      const place = workload && networkPlaceOf(this.init.layer, workload)
+      const uid = place?.runtime === 'process' ? await this.instances.current.dataOwner() : undefined
+      await this.init.host.network?.retain(this.init.layer, place, uid)
+    }
     // Clean up after an undeploy, unless the next deploy is already running its pre-deploy command.
     if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
@@ -186,6 +194,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       hooks: serving.run().hooks,
       services: serving.services(),
       ownPorts: this.instances.all.flatMap(({ port }) => port ?? []),
+      privateInstances: this.instances.all.flatMap(each => each.onNetwork(each === serving) ?? []),
       fromRelease: this.configured === undefined,
       changed: comparable && !isSameWorkload(workload, this.configured),
       outdated: current.outdated,
@@ -303,8 +312,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
         const slot = slots.directoryOf(image)!
         await this.data.prepare()
         const withCommand = { ...workload, run: { ...workload.run, command } }
-        const port = isCurrent ? this.instances.serving.port : undefined
-        const instance = await workloads.resolveForCommand(withCommand, image, slot, port)
+        const beside = isCurrent ? this.instances.serving : undefined
+        const instance = await workloads.resolveForCommand(withCommand, image, slot, beside)
         if (slot !== slots.current().directory) await workloads.runtimes.of(workload)!.activate(instance)
         return instance
       },
@@ -316,6 +325,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { slots } = this.context
     await Promise.all([this.instances.clear(), this.tasks?.stopAll()])
     await slots.correct(null)
+    await this.init.host.network?.retain(this.init.layer, undefined)
     await this.data.forget()
     this.instances.current.monitor.update()
     const held = slots.list().flatMap(({ digest }) => digest ?? [])

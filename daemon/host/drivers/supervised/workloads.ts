@@ -3,6 +3,7 @@ import { type Digest, FleetError } from '../../../../protocol/index.ts'
 import { timeLimit } from '../../../base/time-limit.ts'
 import type { DriverInit, RunnerContext } from '../base-driver.ts'
 import type { FlipOptions } from '../driver.ts'
+import type { Colour } from '../process/colours.ts'
 import type { ProgramHost, ProgramInstance } from '../runtime.ts'
 import { createRuntimes, type RuntimePlacement, type Runtimes } from '../runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin, type PinnedSettings } from '../slots/pinned-settings.ts'
@@ -60,6 +61,9 @@ export class Workloads {
     // A restart never takes away the user that a release already runs as.
     const isRestart = current !== undefined && this.context.slots.current().digest === image
     if (isRestart && current.hasOwnUser === undefined) return workload
+    // The rules know a program by its user, so a shared one would open its stack to other programs.
+    if (workload.runtime === 'process' && workload.run.network === 'private' && workload.run.user === undefined)
+      return { ...workload, hasOwnUser: true }
     const needsOwnUser = await host.isolation?.needsOwnUser({ layer, image, workload }, current)
     return needsOwnUser ? { ...workload, hasOwnUser: true } : workload
   }
@@ -106,12 +110,18 @@ export class Workloads {
     return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
   }
 
-  /** Resolves a workload for a command or a check of its settings. Its FLEET_PORT is `port`, or else a free one. */
-  async resolveForCommand(workload: Workload, image: Digest, slot: string, port?: number): Promise<ProgramInstance> {
+  /** Resolves a workload for a command or a check of its settings. It gets the port and address of `beside`, if any. */
+  async resolveForCommand(
+    workload: Workload,
+    image: Digest,
+    slot: string,
+    beside?: { readonly port: number | undefined; readonly colour: Colour },
+  ): Promise<ProgramInstance> {
     const { host, layer } = this.init
-    if (workload.run.usesFleetPort !== true) return this.resolve(workload, { image, slot })
+    const { port, colour = 'blue' } = beside ?? {}
+    if (workload.run.usesFleetPort !== true) return this.resolve(workload, { image, slot, colour })
     const FLEET_PORT = `${port ?? (await host.freePorts.take({ holder: layer }))}`
-    return this.resolve(workload, { image, slot, given: { FLEET_PORT } })
+    return this.resolve(workload, { image, slot, colour, given: { FLEET_PORT } })
   }
 
   /** Returns the uid that a start of the image would give FLEET_DATA to. Undefined if the data cannot be shared. */

@@ -1,0 +1,33 @@
+// The keys of a deploy file that put an app on the private network.
+import { type RunSettings, settings } from '../../../protocol/index.ts'
+
+interface Named {
+  readonly name: string
+  readonly layer?: string | undefined
+  readonly stack?: string | undefined
+}
+
+type File = Named & { readonly run?: Pick<RunSettings, 'network'> | undefined }
+
+/** Two stacks may each have a `db`, so an app is named after its stack too. */
+export const fullName = ({ name, stack }: Named): string => (stack === undefined ? name : `${stack}-${name}`)
+
+export const networkOf = ({ stack, run }: Omit<File, 'name'>): NonNullable<RunSettings['network']> =>
+  run?.network ?? (stack === undefined ? 'host' : 'private')
+
+export function networkProblems(file: File): { path: PropertyKey[]; message: string }[] {
+  const app = file.layer ?? fullName(file)
+  if (networkOf(file) === 'private') {
+    const path = [file.layer === undefined ? 'name' : 'layer']
+    return settings.nameInStack(app, file.stack) === undefined
+      ? [{ path, message: settings.badNameInStack(app, file.stack) }]
+      : []
+  }
+  if (!JSON.stringify(file.run ?? {}).includes(`\${${settings.ADDRESS_VARIABLE}}`)) return []
+  return [
+    {
+      path: ['run'],
+      message: `only an app on the private network has \${${settings.ADDRESS_VARIABLE}}; add "network: private"`,
+    },
+  ]
+}

@@ -1,0 +1,357 @@
+import { isIPv4 } from 'node:net'
+import type { Logger } from 'pino'
+import { FleetError, type PrivateNetworkRecord, toFleetError } from '../../../protocol/index.ts'
+import { ipNumber, ipText, parseSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { isRoot, type NetworkAccess, type NetworkPlace } from '../drivers/index.ts'
+import { resolverFlags } from '../resolver/index.ts'
+import { ipAddressesOf } from '../services/index.ts'
+import { AddressBook, type Surroundings } from './address-book.ts'
+import { blockAt, blockOf } from './addresses.ts'
+import type { NetworkConfig } from './config.ts'
+import { endpointText, hasTable, Kernel } from './kernel.ts'
+import { announcedApps, type LocalView, NOTHING_YET } from './local.ts'
+import { type PeerSources, Peers } from './peers.ts'
+import { otherRoutes } from './routes.ts'
+import {
+  keyFileIn,
+  openAddresses,
+  openPeers,
+  type StoredAddresses,
+  type StoredFile,
+  type StoredPeers,
+} from './state.ts'
+import { runTool } from './tools.ts'
+import { type NetworkMember, type Topology, topologyOf } from './topology.ts'
+import { openKey, verifyWireGuard, WireGuard, type WireGuardPeer } from './wireguard.ts'
+
+/** How often the member list is compared, on a host that is on the network and on one that is not. */
+const POLL_MS = { active: 100, idle: 1_000 }
+const REPAIR_MS = 5_000
+/** After a restart, the rules in the kernel are better than new ones until the apps' checks have run. */
+const STARTUP_MS = 5_000
+/** A live peer without a handshake for this long is reported. */
+const SILENT_MS = 30_000
+
+/** The names that the DNS zone has for the private network. `name` has no zone suffix. */
+export interface PrivateNames {
+  group(): string
+  /** The address that a name keeps on this host, and its instances. */
+  lookUp(name: string): { readonly address: string; readonly instances: readonly string[] } | undefined
+}
+
+export interface PrivateNetwork extends NetworkAccess, PrivateNames {
+  /** This host's part of its member record. Undefined while the group has no app on the network. */
+  record(): PrivateNetworkRecord | undefined
+  /** Starts to follow the host's apps. */
+  watch(view: () => LocalView): void
+  /** Call when an app or a service of this host has changed. */
+  changed(): void
+  /** The network stays up, unless the host is leaving. */
+  stop(options: { readonly leave: boolean }): Promise<void>
+}
+
+export interface PrivateNetworkInit extends PeerSources {
+  readonly dataDir: string
+  readonly config: NetworkConfig & { readonly port: number }
+  readonly log: Logger
+  /** Puts the result of `record` into the member record. Throws if it does not fit. */
+  announce(record: PrivateNetworkRecord | undefined): void
+}
+
+/** Returns undefined under an unprivileged daemon. */
+export async function openPrivateNetwork(init: PrivateNetworkInit): Promise<PrivateNetwork | undefined> {
+  if (!isRoot()) return undefined
+  const network = new Network(init, await openAddresses(init.dataDir), await openPeers(init.dataDir))
+  await network.update()
+  return network
+}
+
+class Network implements PrivateNetwork {
+  private readonly range: Subnet
+  private readonly book: AddressBook
+  private readonly peers: Peers
+  private readonly wireGuard: WireGuard
+  private readonly kernel: Kernel
+  private readonly inTurn = createSerialQueue()
+  private view: (() => LocalView) | undefined
+  private key: string | undefined
+  private topology: Topology | undefined
+  private routes: readonly Subnet[] = []
+  /** Why this host is not on the network although it should be. */
+  private problem: string | undefined
+  /** Set while the rules that an earlier daemon left are kept. */
+  private keepsRulesUntil: number | undefined
+  private repairAt = 0
+  /** The member list that the last update saw. */
+  private seen: unknown
+  private queued: Promise<void> | undefined
+  private timer: NodeJS.Timeout | undefined
+  private isStopped = false
+
+  constructor(
+    private readonly init: PrivateNetworkInit,
+    private readonly addressFile: StoredFile<StoredAddresses>,
+    private readonly peerFile: StoredFile<StoredPeers>,
+  ) {
+    this.range = parseSubnet(init.config.range)!
+    this.book = new AddressBook(init.self, this.range, addressFile.initial)
+    this.peers = new Peers(init, peerFile.initial ?? [])
+    this.wireGuard = new WireGuard(keyFileIn(init.dataDir), init.config.port)
+    this.kernel = new Kernel(this.wireGuard)
+    this.keepsRulesUntil = addressFile.initial && Number.POSITIVE_INFINITY
+  }
+
+  group(): string {
+    return this.init.group()
+  }
+
+  lookUp(name: string): ReturnType<PrivateNames['lookUp']> {
+    const [address, instances] = [this.book.names.get(name), this.topology?.targets.get(name)]
+    return address === undefined || instances === undefined ? undefined : { address: ipText(address), instances }
+  }
+
+  record(): PrivateNetworkRecord | undefined {
+    return this.topology && this.describe().network
+  }
+
+  watch(view: () => LocalView): void {
+    this.view = view
+    this.keepsRulesUntil &&= performance.now() + STARTUP_MS
+    this.changed()
+  }
+
+  changed(): void {
+    if (this.topology !== undefined) void this.update()
+  }
+
+  async stop({ leave }: { readonly leave: boolean }): Promise<void> {
+    this.isStopped = true
+    clearTimeout(this.timer)
+    await this.inTurn(async () => {
+      if (this.topology === undefined) return
+      await (leave ? this.shutDown() : this.peerFile.save(this.peers.toStore()))
+    }).catch(err => this.init.log.warn({ err }, 'cannot save or remove the private network'))
+  }
+
+  async verify(place: NetworkPlace): Promise<void> {
+    const { self, members, group } = this.init
+    try {
+      await runTool('nft', ['list', 'tables'])
+      const around = await this.surroundings()
+      if (members().some(each => each.id !== self && each.group === group() && each.status !== 'left'))
+        await verifyWireGuard()
+      if (resolverFlags().length === 0)
+        throw new Error('the host has no resolver; run "/usr/share/fleetd/set-resolver on"')
+      new AddressBook(self, this.range, this.book.toStore()).attach(place, around)
+    } catch (cause) {
+      throw new FleetError('refused', `cannot use the private network: ${(cause as Error).message}`, { cause })
+    }
+  }
+
+  async attach(place: NetworkPlace, uid?: number): Promise<string> {
+    const known = this.book.find(place)
+    if (known === undefined || (uid !== undefined && !known.uids.includes(uid))) {
+      await this.inTurn(async () => {
+        this.book.attach(place, await this.surroundings())
+        if (uid !== undefined) this.book.setUsers(place, uids => [...new Set([...uids, uid])])
+        this.keepsRulesUntil = undefined
+      })
+      await this.update()
+    }
+    const subnet = this.subnetOf(place)
+    const problem = this.topology === undefined ? this.problem : this.kernel.problems.get('rules')
+    if (problem === undefined && subnet !== undefined) return subnet
+    throw new FleetError(
+      'unavailable',
+      `the private network is not ready: ${problem ?? 'this host is changing its addresses'}`,
+    )
+  }
+
+  subnetOf(place: NetworkPlace): string | undefined {
+    const subnet = this.book.find(place)?.subnet
+    return subnet === undefined ? undefined : ipText(subnet)
+  }
+
+  subnets(): string[] {
+    return this.book.attachments.map(({ subnet }) => ipText(subnet))
+  }
+
+  async retain(layer: string, place: NetworkPlace | undefined, uid?: number): Promise<void> {
+    if (!this.book.attachments.some(each => each.layer === layer)) return
+    this.book.retain(layer, place)
+    if (place !== undefined && uid !== undefined) this.book.setUsers(place, uids => uids.filter(each => each === uid))
+    await this.update()
+  }
+
+  warnings(): string[] {
+    const { owners = new Map<number, NetworkMember>(), outsiders = [] } = this.topology ?? {}
+    const { port, range } = this.init.config
+    const peers = [...new Set(owners.values())].filter(({ id, isReachable }) => id !== this.init.self && isReachable)
+    const named = (members: readonly NetworkMember[], text: (names: string) => string): string[] =>
+      members.length === 0
+        ? []
+        : [
+            text(
+              members
+                .slice(0, 5)
+                .map(({ name }) => name)
+                .join(', ') + (members.length > 5 ? ' and others' : ''),
+            ),
+          ]
+    return [
+      ...[this.problem ?? [], ...this.kernel.problems.values()]
+        .flat()
+        .map(problem => `the private network is broken: ${problem}`),
+      ...named(
+        peers.filter(({ network }) => this.wireGuard.silentFor(network.key) >= SILENT_MS),
+        names =>
+          `the private network does not reach ${names}; allow UDP port ${port} between the hosts, in at least one direction`,
+      ),
+      ...named(
+        outsiders,
+        names =>
+          `the private network does not reach ${names}, outside this host's range ${range}; give the hosts one network.range`,
+      ),
+      ...named(
+        peers.filter(({ network }) => network.blocks.some(block => this.isHidden(ipNumber(block)))),
+        names =>
+          `the private network does not reach ${names}, because this host has another route to those addresses; choose another network.range`,
+      ),
+    ]
+  }
+
+  /** Resolves when the kernel has the present state. Never rejects. */
+  update(): Promise<void> {
+    this.queued ??= this.inTurn(async () => {
+      this.queued = undefined
+      if (this.isStopped) return
+      const before = this.warnings()
+      this.problem = await this.reconcile().then(
+        () => undefined,
+        error => toFleetError(error).message,
+      )
+      for (const warning of this.warnings()) if (!before.includes(warning)) this.init.log.warn(warning)
+      this.schedule()
+    })
+    return this.queued
+  }
+
+  private schedule(): void {
+    clearTimeout(this.timer)
+    if (this.isStopped) return
+    const isActive = this.topology !== undefined
+    const poll = (): void => {
+      const isDue = performance.now() >= this.repairAt && (isActive || this.problem !== undefined)
+      if (isDue || this.init.members() !== this.seen) void this.update()
+      else this.timer?.refresh()
+    }
+    this.timer = setTimeout(poll, POLL_MS[isActive ? 'active' : 'idle']).unref()
+  }
+
+  private describe(): NetworkMember {
+    const view = this.view?.() ?? NOTHING_YET
+    const { blocks, attachments } = this.book
+    const network = {
+      key: this.key!,
+      port: this.init.config.port,
+      blocks: blocks.map(ipText),
+      apps: announcedApps(attachments, view, this.keepsRulesUntil !== undefined),
+    }
+    return {
+      id: this.init.self,
+      name: 'this host',
+      addresses: [],
+      isReachable: true,
+      network,
+    }
+  }
+
+  private async surroundings(): Promise<Surroundings> {
+    const blocks = this.peers.current().flatMap(({ network }) => network.blocks)
+    const hosts = this.init.members().flatMap(({ addresses }) => ipAddressesOf(addresses).filter(isIPv4))
+    return { taken: new Set([...blocks, ...hosts].map(each => blockOf(ipNumber(each)))), routes: await otherRoutes() }
+  }
+
+  private isHidden(block: number): boolean {
+    return this.routes.some(route => subnetsOverlap(route, blockAt(block)))
+  }
+
+  private async reconcile(): Promise<void> {
+    const { book, init } = this
+    this.seen = init.members()
+    const others = this.peers.current()
+    const isWanted = book.attachments.length > 0 || others.some(({ network }) => network.apps.length > 0)
+    if (!isWanted)
+      return this.topology !== undefined || this.keepsRulesUntil !== undefined ? this.shutDown() : undefined
+    const isRepair = performance.now() >= this.repairAt
+    // A host that lacks a program need not look for it at every change of the member list.
+    if (!isRepair && this.topology === undefined && this.problem !== undefined && book.attachments.length === 0)
+      throw new Error(this.problem)
+    if (isRepair) this.repairAt = performance.now() + REPAIR_MS
+    if (isRepair || this.topology === undefined)
+      this.routes = (await otherRoutes()).filter(route => subnetsOverlap(route, this.range))
+    this.key ??= await openKey(keyFileIn(init.dataDir))
+    const topology = await this.claimBlocks(others)
+    this.topology = topology
+    book.assignNames(topology.targets.keys())
+    // A full disk must not take the network down.
+    const saved = [this.addressFile.save(book.toStore()), isRepair && this.peerFile.save(this.peers.toStore())]
+    await Promise.all(saved).catch(err => isRepair && init.log.warn({ err }, "cannot save the private network's state"))
+    if (!(await this.keepsRules())) await this.apply(topology, isRepair)
+    init.announce(this.record())
+  }
+
+  /** Makes sure that this host has a block, and none that another host has won. */
+  private async claimBlocks(others: readonly NetworkMember[]): Promise<Topology> {
+    const { book, init } = this
+    if (book.blocks.length === 0) book.addBlock(await this.surroundings())
+    const topology = topologyOf(this.describe(), others, this.range)
+    const lost = book.blocks.filter(block => topology.owners.get(block)?.id !== init.self)
+    if (lost.length === 0) return topology
+    const blocks = lost.map(block => subnetText(blockAt(block))).join(', ')
+    init.log.warn({ event: 'block-lost' }, `another host has ${blocks} too; this host's apps restart on new addresses`)
+    book.giveUp(lost)
+    return this.claimBlocks(others)
+  }
+
+  private async keepsRules(): Promise<boolean> {
+    if (this.keepsRulesUntil === undefined) return false
+    const isChecked = this.view?.().apps.every(({ health }) => health !== 'unknown') === true
+    if (isChecked || performance.now() >= this.keepsRulesUntil || !(await hasTable())) this.keepsRulesUntil = undefined
+    return this.keepsRulesUntil !== undefined
+  }
+
+  private async apply(topology: Topology, isRepair: boolean): Promise<void> {
+    const { book, init } = this
+    const blocksOf = new Map<NetworkMember, number[]>()
+    for (const [block, owner] of topology.owners)
+      if (owner.id !== init.self && !this.isHidden(block)) blocksOf.set(owner, [...(blocksOf.get(owner) ?? []), block])
+    const peers = [...blocksOf].map(([{ network, addresses }, blocks]): WireGuardPeer => {
+      const endpoints = ipAddressesOf(addresses).map(host => endpointText(host, network.port))
+      return { key: network.key, endpoints, blocks }
+    })
+    const desired = {
+      range: this.range,
+      port: init.config.port,
+      key: this.key!,
+      ownBlocks: book.blocks,
+      peerBlocks: peers.flatMap(({ blocks }) => blocks),
+      peers,
+      attachments: book.attachments,
+      instances: (this.view?.() ?? NOTHING_YET).apps.flatMap(({ instances }) => instances),
+      topology,
+      names: book.names,
+    }
+    await this.kernel.apply(desired, isRepair)
+  }
+
+  private async shutDown(): Promise<void> {
+    this.topology = undefined
+    this.keepsRulesUntil = undefined
+    this.init.announce(undefined)
+    await this.kernel.clear()
+    await this.addressFile.save(this.book.toStore())
+    await this.peerFile.save([])
+  }
+}
