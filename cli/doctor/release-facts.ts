@@ -2,7 +2,13 @@ import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
-import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts } from '../apps/status/misplaced.ts'
+import {
+  ledgerStateOf,
+  leftRunning,
+  missingReplicas,
+  overcommittedHosts,
+  portConflicts,
+} from '../apps/status/misplaced.ts'
 import type { Context } from '../context.ts'
 import type { Facts, ReleaseFact } from './types.ts'
 
@@ -67,6 +73,7 @@ async function readReleases(
       leftRunning: await leftRunning(context, view, release),
       missingReplicas: missingReplicas(view, ledgerStateOf((await report).voters ?? [], view)),
       dataProblem: view.data?.problem,
+      portConflicts: portConflicts(view),
       overcommitted: overcommittedHosts(view),
       isContainer: kind === 'oci',
       runsOn: hosts.filter(({ digest }) => digest !== null).map(({ node }) => node),

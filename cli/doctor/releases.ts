@@ -23,6 +23,7 @@ function placementFindings({
   leftRunning,
   missingReplicas,
   dataProblem,
+  portConflicts,
   overcommitted,
 }: ReleaseFact): Finding[] {
   const finding = (severity: Finding['severity'], what: string | undefined, mend: string): Finding[] =>
@@ -38,6 +39,7 @@ function placementFindings({
       dataProblem,
       'Bring that host back or correct its tags. To move the app, copy its FLEET_DATA to another host, and deploy it there.',
     ),
+    ...finding('problem', portConflicts, 'Give one of the apps a different port or placement, or add a host.'),
     ...finding(
       'warning',
       overcommitted,

@@ -25,7 +25,7 @@ import type { Pushes } from '../images/tags/index.ts'
 import type { EffectiveLedger, GroupLedgers, Plans, Recoveries, VoterReport } from '../ledger/index.ts'
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
-import type { MemoryLimits, NodeOrders, Reboots, Rollouts } from '../rollout/index.ts'
+import type { NodeOrders, Reboots, RequirementsCache, Rollouts } from '../rollout/index.ts'
 import type { OneOffs } from '../rollout/jobs/index.ts'
 
 export interface NodeDeps {
@@ -107,7 +107,7 @@ export interface RolloutDeps {
   readonly reboots: Reboots
   readonly nodeOrders: NodeOrders
   readonly appPeers: AppPeers
-  readonly memory: MemoryLimits
+  readonly requirements: RequirementsCache
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries
 }

@@ -5,7 +5,7 @@ import { withDeadline } from '../base/time-limit.ts'
 import { createWakeTimer } from '../base/wake-timer.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { compileSelectors } from './host-labels.ts'
-import type { MemoryLimits } from './placement/memory-limits.ts'
+import type { RequirementsCache } from './placement/requirements.ts'
 
 /** The maximum number of skipped hosts named in a log entry. */
 const MAX_NAMED = 20
@@ -16,7 +16,7 @@ export const NO_ANSWER: ProposerOutcome = { type: 'no-quorum', reason: 'the prop
 export interface DutyLedger {
   readonly group: string
   readonly duties: Duties
-  readonly memory?: MemoryLimits | undefined
+  readonly requirements?: RequirementsCache | undefined
   wall(): Millis
   propose(action: DutyAction, signal: AbortSignal): Promise<ProposerOutcome>
 }
@@ -29,7 +29,7 @@ export interface DutyRunner {
 
 export function createDutyRunner(node: NodeContext, ledger: DutyLedger): DutyRunner {
   const stopping = new AbortController()
-  const { group, duties, memory } = ledger
+  const { group, duties, requirements } = ledger
   const timer = createWakeTimer(
     () => performance.now(),
     () => whenNotBusy(() => feed({ type: 'wake' })),
@@ -49,7 +49,7 @@ export function createDutyRunner(node: NodeContext, ledger: DutyLedger): DutyRun
         return timer.set(effect.at)
       case 'load': {
         const { duty, value, needs } = effect
-        return void Promise.resolve(needs.memory && memory?.load(value))
+        return void Promise.resolve(needs.requirements && requirements?.load(value))
           .then(() => compileSelectors(needs.selectors))
           .catch(error => logFailure(duty, error))
           .then(() => feed({ type: 'loaded', duty }))

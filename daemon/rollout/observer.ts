@@ -25,7 +25,7 @@ import type { HostLock } from './host-lock.ts'
 import type { ObservedLedger, ObservedLedgers } from './layer/init.ts'
 import type { LayerSet } from './layer/layer-set.ts'
 import type { Drains } from './maintenance/drains.ts'
-import type { MemoryLimits } from './placement/memory-limits.ts'
+import type { RequirementsCache } from './placement/requirements.ts'
 import { createVoterDuties } from './voter-duties.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
@@ -46,7 +46,7 @@ export interface LedgerObserverInit {
   readonly drains: Pick<Drains, 'observe' | 'report'>
   readonly hostLock: Pick<HostLock, 'reason'>
   readonly hostName: string
-  readonly memory: MemoryLimits
+  readonly requirements: RequirementsCache
   /** Maps each plan to its last phase in the audit log, so that the phase is not recorded again after a restart. */
   readonly audited: ReadonlyMap<string, string>
 }
@@ -56,7 +56,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger
   const presence = createPresence(members)
-  const duties = createVoterDuties(node, ledger, init.memory)
+  const duties = createVoterDuties(node, ledger, init.requirements)
   const requestedPlans = new Set<Digest>()
   let audited = init.audited
   let last: { readonly value: LedgerValue; readonly plan: Digest | undefined } | undefined

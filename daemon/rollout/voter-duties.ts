@@ -4,7 +4,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import type { EffectiveLedger, Ledger } from '../ledger/index.ts'
 import { createDutyRunner, type DutyLedger, type DutyRunner, NO_ANSWER } from './duty-runner.ts'
 import { isCompiled, labelsOf } from './host-labels.ts'
-import type { MemoryLimits } from './placement/memory-limits.ts'
+import type { RequirementsCache } from './placement/requirements.ts'
 
 /** Gives each group's ledger and each local ledger its own machine of duties. */
 export interface VoterDuties {
@@ -13,11 +13,11 @@ export interface VoterDuties {
   stop(): void
 }
 
-export function createVoterDuties(node: NodeContext, ledger: Ledger, memory?: MemoryLimits): VoterDuties {
+export function createVoterDuties(node: NodeContext, ledger: Ledger, requirements?: RequirementsCache): VoterDuties {
   const fleet: Fleet = {
     self: node.network.self,
     members: node.directory,
-    memory,
+    requirements,
     ownGroup: () => node.labels().group,
     policy: () => node.trust.authority()?.policy,
     labelsOf,
@@ -30,7 +30,7 @@ export function createVoterDuties(node: NodeContext, ledger: Ledger, memory?: Me
   const ofGroup = (group: string): DutyLedger => ({
     group,
     duties: createDuties(GROUP_DUTIES, fleet, node.random),
-    memory,
+    requirements,
     wall: wallClock,
     propose: (action, signal) => ledger.propose(group, action, signal),
   })

@@ -89,6 +89,9 @@ export type AppHost = z.infer<typeof appHostSchema>
 /** A host, and how many bytes of its memory other apps have not reserved. */
 const hostMemory = z.object({ name: label, left: counter })
 
+/** A host, and a port on it that another app needs too. */
+const hostPort = z.object({ name: label, app: label, port: counter, protocol: label })
+
 const appSchema = z.object({
   /** The app's name, which is also the name of its layer. */
   app: label,
@@ -155,6 +158,15 @@ const appSchema = z.object({
       full: list(hostMemory),
       /** Hosts that run the app although they have too little memory for it. */
       overcommitted: list(hostMemory),
+    })
+    .optional(),
+  /** Set if other apps have a host port that the app needs. Each list is truncated to a few hosts. */
+  ports: z
+    .object({
+      /** Hosts that would get a missing replica if the port were free. */
+      taken: list(hostPort),
+      /** Hosts that the app is placed on, but does not serve on. */
+      blocked: list(hostPort),
     })
     .optional(),
 })

@@ -3,7 +3,7 @@ import type { ProposerOutcome } from '../ledger/paxos/messages.ts'
 import type { ActionOf, LedgerValue, PlanLookup } from '../ledger/state/value.ts'
 import type { ListedMember, MemberList } from '../members.ts'
 import type { HostLabels } from '../placement/match.ts'
-import type { MemoryLookup } from '../placement/memory.ts'
+import type { RequirementsLookup } from '../placement/requirements.ts'
 
 /** One moment, as this host's clocks show it. */
 export interface Clocks {
@@ -19,7 +19,7 @@ export interface Clocks {
 export interface Fleet {
   readonly self: NodeId
   readonly members: MemberList
-  readonly memory: MemoryLookup | undefined
+  readonly requirements: RequirementsLookup | undefined
   ownGroup(): string
   policy(): Policy | undefined
   labelsOf(member: ListedMember): HostLabels
@@ -54,8 +54,8 @@ export type Finding = Due | { readonly type: 'later'; readonly inMs: number }
 /** What must be in the caches behind `Fleet` before a duty looks. */
 export interface Needs {
   readonly selectors: readonly Selector[]
-  /** Whether the memory limits of the ledger's releases are needed too. */
-  readonly memory: boolean
+  /** Whether the requirements of the ledger's releases are needed too. */
+  readonly requirements: boolean
 }
 
 /** A duty's state, which lasts for as long as the duty applies. */

@@ -8,12 +8,15 @@ const INTERVAL_MS = 500
 /** After a longer gap between two looks, this voter was suspended or blocked, or its clock has jumped. */
 const MAX_GAP_MS = 10_000
 
-/** Moves replicas off hosts that are lost, drained, overcommitted or outside the placement. */
+/** Moves replicas off hosts that are lost, drained, short of memory or a port, or outside the placement. */
 export const failover: Duty = {
   name: 'failover',
   pacing: { everyMs: INTERVAL_MS, takesTurns: true, timeoutMs: 5_000, retryMs: INTERVAL_MS },
   applies: view => isVoter(view) && appsOf(view.value).some(({ assignment }) => assignment !== null),
-  needs: ({ value }) => ({ selectors: appsOf(value).map(({ placement }) => placement?.tags ?? []), memory: true }),
+  needs: ({ value }) => ({
+    selectors: appsOf(value).map(({ placement }) => placement?.tags ?? []),
+    requirements: true,
+  }),
   start({ now }) {
     let watchingSince = now.steady
     let lookedAt = now.steady
@@ -32,8 +35,8 @@ export const failover: Duty = {
 }
 
 function moves(view: DutyView, watchingSince: Millis): Finding[] {
-  const { value, labelsOf, memory } = view
-  const group = { value, members: view.members.all(), labelsOf, memory, now: view.now.steady, watchingSince }
+  const { value, labelsOf, requirements } = view
+  const group = { value, members: view.members.all(), labelsOf, requirements, now: view.now.steady, watchingSince }
   return appsOf(value).flatMap((app): Finding[] => {
     const { layer, placement, assignment: from } = app
     const to = view.isCompiled(placement?.tags ?? []) ? reassignment(group, app) : undefined

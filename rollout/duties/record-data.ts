@@ -18,7 +18,7 @@ export const recordData: Duty = {
   applies: view => isVoter(view) && capabilitiesOfLedger(view.value).perAppRollouts,
   needs({ value, isCompiled }) {
     const selectors = appsOf(value).map(({ placement }) => placement?.tags ?? [])
-    return selectors.every(isCompiled) ? undefined : { selectors, memory: false }
+    return selectors.every(isCompiled) ? undefined : { selectors, requirements: false }
   },
   start: () => ({ look }),
 }

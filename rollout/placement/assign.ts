@@ -19,6 +19,8 @@ export interface ReplicaHost {
   readonly load: number
   /** Whether the host's other apps leave too little memory for a replica. */
   readonly lacksMemory?: boolean
+  /** Whether another app on the host has a port that a replica needs. */
+  readonly lacksPort?: boolean
   /** Whether the host has the maximum number of layers, not counting this app. */
   readonly atLayerLimit?: boolean
 }
@@ -31,7 +33,8 @@ interface Wanted {
 const REPLICA_RANK = { serving: 0, present: 1, none: 2 } as const
 const LAST = Number.MAX_SAFE_INTEGER
 
-const hasRoom = ({ lacksMemory, atLayerLimit }: ReplicaHost): boolean => !lacksMemory && !atLayerLimit
+export const hasRoom = ({ lacksMemory, lacksPort, atLayerLimit }: ReplicaHost): boolean =>
+  !lacksMemory && !lacksPort && !atLayerLimit
 
 const mayStay = (host: ReplicaHost, pinned: boolean): boolean =>
   host.matches && (pinned || (hasRoom(host) && (host.state === 'up' || host.state === 'down')))
@@ -44,8 +47,8 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
  * Chooses the hosts that should run an app, given the current assignment. Minimizes moves, spreads replicas over zones,
  * and prefers hosts with few apps. A replica that must move stays on its old host until another host can take it and
  * the other replicas are serving. A `pinned` replica has local data, so it stays as long as its host matches the
- * placement, and hosts with older data come first. A host that lacks memory or is at the layer limit gets no new
- * replica, and its existing replica is moved.
+ * placement, and hosts with older data come first. A host that lacks memory or a port, or is at the layer limit,
+ * gets no new replica, and its existing replica is moved.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,

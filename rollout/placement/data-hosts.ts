@@ -24,9 +24,9 @@ import {
   reasonToAwaitData,
 } from './data.ts'
 import { isPlaced, matchesPlacement } from './match.ts'
-import type { MemoryView } from './memory.ts'
+import type { RequirementsView } from './requirements.ts'
 
-export interface MembersView extends Pick<MemoryView, 'value' | 'labelsOf'> {
+export interface MembersView extends Pick<RequirementsView, 'value' | 'labelsOf'> {
   readonly members: readonly ListedMember[]
   readonly plans?: PlanLookup
   /** The hosts on which an operator has put data of the app that is being placed. */

@@ -9,22 +9,26 @@ import { assignReplicas, isSettled, type ReplicaHost } from './assign.ts'
 import { isPinned } from './data.ts'
 import { dataOf, type MembersView } from './data-hosts.ts'
 import { matchesPlacement } from './match.ts'
-import { lacksMemoryFor, type MemoryView } from './memory.ts'
+import { lacksMemoryFor, lacksMemoryToDeploy } from './memory.ts'
+import { portConflictFor, portConflictToDeploy } from './ports.ts'
+import type { Requirements, RequirementsView } from './requirements.ts'
 
 /** A group as one node sees it. */
-export interface PlacementView extends MemoryView, MembersView {
+export interface PlacementView extends RequirementsView, MembersView {
   readonly now: Millis
   /** The time since which this node has had a reliable view of which members are down. */
   readonly watchingSince: Millis
 }
 
-/** Every host that has a replica of an app or could get one. */
+/** Every host that has a replica of an app or could get one. `release` is a release that is about to be deployed. */
 export function replicaHosts(
   view: PlacementView,
   app: App,
   placement: Placement,
-  lacksMemory = lacksMemoryFor(view, app),
+  release?: Requirements,
 ): ReplicaHost[] {
+  const lacksMemory = release ? lacksMemoryToDeploy(view, app, release.memory) : lacksMemoryFor(view, app)
+  const conflictOn = release ? portConflictToDeploy(view, app, release) : portConflictFor(view, app)
   const { layer, assignment } = app
   const { value, members } = view
   const assigned = new Set(assignment)
@@ -68,6 +72,7 @@ export function replicaHosts(
         load,
         atLayerLimit: taken >= LIMITS.layers && !layers.some(each => each.layer === layer),
         lacksMemory: lacksMemory(member),
+        lacksPort: conflictOn(member) !== undefined,
       }
     })
   const known = new Set(listed.map(({ node }) => node))

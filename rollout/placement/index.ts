@@ -1,7 +1,23 @@
 // Decides which hosts run an app. Pure: voters commit what `assignReplicas` returns, and each host applies `isPlaced`.
-export { assignReplicas, type ReplicaHost } from './assign.ts'
+export { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
 export { isPinned, type LocalData } from './data.ts'
 export { dataLossOf, dataOf, dataProblemOf, installRefusal, rolloutFor } from './data-hosts.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
 export { type HostLabels, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
-export { claimOf, lacksMemoryToDeploy, type MemoryLookup, memoryLeft, needOf, otherApps } from './memory.ts'
+export { claimOf, lacksMemoryToDeploy, memoryLeft, needOf } from './memory.ts'
+export {
+  addressesOverlap,
+  blockingConflict,
+  type ConflictLookup,
+  commonPort,
+  portConflictFor,
+  portConflictToDeploy,
+} from './ports.ts'
+export {
+  NO_REQUIREMENTS,
+  needsAnything,
+  otherApps,
+  type PortClaim,
+  type Requirements,
+  type RequirementsLookup,
+} from './requirements.ts'

@@ -17,6 +17,7 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   expect(violations(500, {}, 201)).toEqual([])
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(60, { data: true })).toEqual([])
+  expect(violations(60, { ports: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   // Hardly any host stays listed as failed for long enough to be dismissed. One does with this seed.
   expect(violations(1, {}, 6_291)).toEqual([])
@@ -137,6 +138,9 @@ const CAUGHT_WITH_DATA: typeof CAUGHT = [
   ['data-gate-open', 'D1: db starts on empty data', 12],
   ['data-loss-unasked', 'D1: a plan takes api from the host with its oldest data', 1],
 ]
+const CAUGHT_WITH_PORTS: typeof CAUGHT = [
+  ['ports-ignored', 'P1: a replica of db is given to a host where its port', 22],
+]
 const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'grant-without-re-read': 'pause-after-grant',
   'earlier-answers-count': 'pause-in-reread',
@@ -162,8 +166,24 @@ test.each(CAUGHT_WITH_DATA)('with data, the checker reports the injected bug %s 
   expect(violations.some(text => text.startsWith(violation))).toBe(true)
 })
 
+test.each(CAUGHT_WITH_PORTS)(
+  'with ports, the checker reports the injected bug %s as "%s"',
+  (broken, violation, seed) => {
+    expect(runSchedule(seed, { ports: true }).violations).toEqual([])
+    const { violations } = runSchedule(seed, { ports: true, broken, seek: violation })
+    expect(violations.some(text => text.startsWith(violation))).toBe(true)
+  },
+)
+
 test('the test cases cover every injected bug and every ledger, job, placement and data invariant', () => {
-  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE, ...CAUGHT_WITH_JOBS, ...CAUGHT_WITH_DATA]
+  const all = [
+    ...CAUGHT,
+    ...CAUGHT_WITH_CHURN,
+    ...CAUGHT_WITH_ROGUE,
+    ...CAUGHT_WITH_JOBS,
+    ...CAUGHT_WITH_DATA,
+    ...CAUGHT_WITH_PORTS,
+  ]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[DIJP]\d+/) ?? [])
   expect(new Set(reported)).toEqual(

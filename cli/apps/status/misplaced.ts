@@ -28,7 +28,7 @@ export const ledgerStateOf = (voters: readonly GroupVoters[], { group }: AppView
   voters.some(each => each.group === group && (each.recover !== null || each.cutOff === true)) ? 'no-quorum' : 'quorum'
 
 export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 'quorum'): string | undefined {
-  const { app, group, placement, assigned, hosts, memory, atLayerLimit } = view
+  const { app, group, placement, assigned, hosts, atLayerLimit } = view
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} is not running on any host`
@@ -38,8 +38,8 @@ export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 
   const hasHostDown = hosts.some(({ reachable }) => !reachable)
   const hasAllHosts = !hasHostDown && hosts.length >= placement.replicas
   if (needsHost && !hasAllHosts && ledger === 'no-quorum') return `${shortfall}; no replica can move without a quorum`
-  if (needsHost && memory !== undefined && memory.full.length > 0)
-    return `${shortfall}; no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`
+  const shortages = shortagesOf(view)
+  if (needsHost && shortages.length > 0) return [shortfall, ...shortages].join('; ')
   if (needsHost && atLayerLimit !== undefined)
     return `${shortfall}; these hosts already have the maximum of ${LIMITS.layers} layers: ${listed(atLayerLimit)}`
   if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
@@ -50,6 +50,26 @@ export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 
     ? `${shortfall}; a replica moves after its host is down for ${span(placement.failover)}, if another host can take it`
     : `${shortfall}; a replica has lost its host; if no other host can take it, add a host or scale the app down`
 }
+
+function shortagesOf({ ports, memory }: AppView): string[] {
+  return [
+    ...(ports?.taken.length ? [`other hosts have its port in use: ${portUsers(ports.taken)}`] : []),
+    ...(memory?.full.length
+      ? [`no other host has the ${size(memory.needed)} of memory that a replica needs: ${leftOn(memory.full)}`]
+      : []),
+  ]
+}
+
+export const portConflicts = ({ app, group, ports }: AppView): string | undefined =>
+  ports?.blocked.length ? `${app} in ${group} needs a port that is in use: ${portUsers(ports.blocked)}` : undefined
+
+const portUsers = (hosts: NonNullable<AppView['ports']>['taken']): string =>
+  hosts
+    .map(
+      ({ name, app, port, protocol }) =>
+        `app ${app} uses port ${port}${protocol === 'tcp' ? '' : `/${protocol}`} on ${name}`,
+    )
+    .join(', ')
 
 export const overcommittedHosts = ({ app, group, memory }: AppView): string | undefined =>
   memory === undefined || memory.overcommitted.length === 0

@@ -6,7 +6,14 @@ import { lostQuorums, quorumOrRebootError, showAfterQuorumLoss } from '../../rol
 import { reasonsOf } from '../../rollouts/reasons.ts'
 import { byText } from '../deploy/preflight.ts'
 import { noHostsNote, readApps, requireApp } from '../group.ts'
-import { ledgerStateOf, leftRunning, missingReplicas, overcommittedHosts, USE_PLACEMENT } from './misplaced.ts'
+import {
+  ledgerStateOf,
+  leftRunning,
+  missingReplicas,
+  overcommittedHosts,
+  portConflicts,
+  USE_PLACEMENT,
+} from './misplaced.ts'
 import { STATUS_COLUMNS } from './table.ts'
 
 /** The maximum number of host problems listed per app. Warnings have the same limit. `status APP` lists them all. */
@@ -39,9 +46,10 @@ export async function status(
       return unreadable.join('\n') || noHosts || 'nothing is deployed; start with "fleetctl deploy --init"'
     const details = [
       ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
-      ...[...misplaced, ...apps.flatMap(each => [each.data?.problem, overcommittedHosts(each)])].filter(
-        text => text !== undefined,
-      ),
+      ...[
+        ...misplaced,
+        ...apps.flatMap(each => [each.data?.problem, portConflicts(each), overcommittedHosts(each)]),
+      ].filter(text => text !== undefined),
       ...unreadable,
     ]
     return [tableFor(context, STATUS_COLUMNS, apps), ...(details.length === 0 ? [] : ['', ...details.map(plain)])].join(

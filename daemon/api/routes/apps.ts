@@ -29,7 +29,7 @@ import {
   selectorOf,
   sharedUsersOn,
 } from '../../rollout/apps/index.ts'
-import { memoryLimitOf } from '../../rollout/index.ts'
+import { requirementsOf } from '../../rollout/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { checkServices } from './deployer-checks.ts'
@@ -118,7 +118,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
     await yieldIfBusy()
     const value = read ?? groups.known(group)
     const { self } = cluster.network
-    const common = { now: node.now, memory: rollouts.memory, blockersOf: rollouts.rollouts.blockersOf }
+    const common = { now: node.now, requirements: rollouts.requirements, blockersOf: rollouts.rollouts.blockersOf }
     const ahead = read === null ? ledgersAhead(rollouts.localLedgers(), group, value) : []
     const local = ahead.filter(([app]) => app === (filter.app ?? app))
     const own = await Promise.all(
@@ -176,7 +176,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
         groups.known(params.group)
       const hasJobs = release?.run.preDeploy !== undefined || release?.run.jobs !== undefined
       if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, list())
-      const needs = release && selects && { selects, memory: memoryLimitOf(release) }
+      const needs = release && selects && { selects, ...requirementsOf(body.kind, release) }
       const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }
       const placed = value && (await rollouts.rollouts.place(value, scope, signal)).hosts
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>

@@ -12,7 +12,7 @@ import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
-import { findImage, lackingOf, memoryLimitOf } from '../../rollout/index.ts'
+import { findImage, lackingOf, requirementsOf } from '../../rollout/index.ts'
 import type { RolloutDeps, ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertDeployerMayRun } from './deployer-checks.ts'
@@ -68,7 +68,7 @@ export function rolloutHandlers(deps: ServerDeps) {
       const { reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer
-        ? { selects: await selectorOf(release), memory: memoryLimitOf(release) }
+        ? { selects: await selectorOf(release), ...requirementsOf(stored.manifest.kind, release) }
         : undefined
       const { roster, followsIrreversible, ...draft } = await rollouts.draft(
         group,

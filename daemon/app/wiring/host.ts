@@ -26,9 +26,9 @@ import {
   createHostLock,
   createHostPermits,
   createLayerFactory,
-  createMemoryLimits,
   createReboots,
   createReleaseLayers,
+  createRequirementsCache,
   Downtime,
   type Drains,
   type Evacuation,
@@ -36,11 +36,11 @@ import {
   giveUpPermit,
   type HostLock,
   type LayerSet,
-  type MemoryLimits,
   openBootRecord,
   openFormerGroups,
   prepareLayerDirectories,
   type Reboots,
+  type RequirementsCache,
   type StopRequest,
   storedGroup,
 } from '../../rollout/index.ts'
@@ -58,7 +58,7 @@ export interface HostParts {
   readonly logs: Logs
   readonly oneOffs: OneOffs
   readonly appPeers: AppPeers
-  readonly memory: MemoryLimits
+  readonly requirements: RequirementsCache
   readonly consents: Consents
   readonly drains: Drains
   readonly evacuation: Evacuation
@@ -157,14 +157,14 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     forbidDowngrade: () => dataDir.forbidDowngrade('0.3'),
   }
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
-  const memory: MemoryLimits = createMemoryLimits({
+  const requirements: RequirementsCache = createRequirementsCache({
     members: directory.all,
     plans: ledger.plans.get,
     now: node.now,
     manifest: (image, signal) => appPeers.manifest(image, signal),
   })
   const evacuation = createEvacuation(node, {
-    memory,
+    requirements,
     value: () => ledger.known(node.labels().group),
     layers: layers.all,
     onChange,
@@ -254,7 +254,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     logs,
     oneOffs,
     appPeers,
-    memory,
+    requirements,
     consents,
     hostLock,
     drains,

@@ -22,7 +22,7 @@ export async function createRolloutServices(
     hostLock,
     hostName: host.name,
     holders,
-    memory: host.memory,
+    requirements: host.requirements,
     appPeers: host.appPeers,
     images,
     audited: await lastAudited(audit),
@@ -36,7 +36,7 @@ export async function createRolloutServices(
     reboots: host.reboots,
     nodeOrders,
     appPeers: host.appPeers,
-    memory: host.memory,
+    requirements: host.requirements,
     reportVoters: ledger.reportVoters,
     recoveries: ledger.recoveries,
   }

@@ -15,8 +15,8 @@ import { createSupervisedDriver, type SupervisedInit } from './supervised/index.
 import { configuredWorkload } from './workload.ts'
 
 export type { Succession } from './base-driver.ts'
-export { holderOf, isLocalAddress, socketsOf, tcpListeners, udpListeners } from './checks/listeners.ts'
-export { endpointOf, type PortUser, sharedPort } from './checks/ports.ts'
+export { holderOf, isLocalAddress, isLoopback, socketsOf, tcpListeners, udpListeners } from './checks/listeners.ts'
+export { boundBy, endpointOf, type PortUser, sharedPort } from './checks/ports.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
 export { mayBeHostPath } from './container/mounts.ts'
 export { canPinVolumes } from './container/volume-pins.ts'

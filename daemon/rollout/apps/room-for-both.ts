@@ -1,6 +1,6 @@
 import type { Release } from '../../../protocol/index.ts'
 import { size } from '../../../protocol/input/size.ts'
-import { memoryLimitOf } from '../placement/memory-limits.ts'
+import { memoryLimitOf } from '../placement/requirements.ts'
 
 /**
  * Returns an error message if the host lacks the memory to run a release beside the one that it replaces. `running`

@@ -25,12 +25,13 @@ import {
   isOver,
   isWrittenOff,
   layerHealthOf,
+  needsAnything,
 } from '../../../rollout/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { labelsOf } from '../host-labels.ts'
-import { type MemoryLimits, memoryLimitOf } from '../placement/memory-limits.ts'
-import { memoryShortage } from '../placement/memory-report.ts'
+import { type RequirementsCache, requirementsOf } from '../placement/requirements.ts'
+import { memoryShortage, portShortage } from '../placement/shortages.ts'
 import { isOffline, releasesBehind } from './devices.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
@@ -39,7 +40,7 @@ export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
   /** Returns the current time on the clock that the members' timestamps use. */
   now(): Millis
-  readonly memory: MemoryLimits
+  readonly requirements: RequirementsCache
 }
 
 /** Builds the status of each app in a group, comparing the ledger's desired state with what the members run. */
@@ -75,7 +76,8 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
     const { layer } = involved[at]!
     return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, app)))
   })
-  const memory = manifest?.release && memoryLimitOf(manifest.release) > 0 ? await shortageOf(app, group) : undefined
+  const hasNeeds = manifest && needsAnything(requirementsOf(manifest.kind, manifest.release))
+  const shortages = hasNeeds ? await shortagesOf(app, group) : {}
   return {
     app: name,
     group: app.group,
@@ -105,7 +107,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
     ...(app.placement === null ? {} : { placement: app.placement }),
     ...(app.assignment === null ? {} : { assigned: app.assignment.length }),
     ...dataViewOf(app, group),
-    ...(memory === undefined ? {} : { memory }),
+    ...shortages,
     ...(app.assignment === null ? {} : layerLimitOf(app, group)),
   }
 }
@@ -123,9 +125,12 @@ function layerLimitOf(app: AppState, { value, members, now }: GroupState): Pick<
   return full.length === 0 ? {} : { atLayerLimit: full.map(({ name }) => name) }
 }
 
-async function shortageOf(app: AppState, { value, members, memory, now }: GroupState): Promise<AppView['memory']> {
-  await memory.load(value)
-  return memoryShortage({ value, members, labelsOf, memory, now: now(), watchingSince: now() }, app)
+async function shortagesOf(app: AppState, group: GroupState): Promise<Pick<AppView, 'memory' | 'ports'>> {
+  const { value, members, requirements, now } = group
+  await requirements.load(value)
+  const view = { value, members, labelsOf, requirements, now: now(), watchingSince: now() }
+  const [memory, ports] = [memoryShortage(view, app), portShortage(view, app)]
+  return { ...(memory && { memory }), ...(ports && { ports }) }
 }
 
 /**

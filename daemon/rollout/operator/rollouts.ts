@@ -20,6 +20,7 @@ import {
   isOver,
   type LedgerAction,
   type LedgerValue,
+  needsAnything,
   newestRollout,
   type PlanRejection,
   type ProposerOutcome,
@@ -127,12 +128,12 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   }
 
   const place: Rollouts['place'] = async (value, { layer, placement, release, allowDataLoss }, signal) => {
-    const { memory } = init
-    if (placement !== undefined && release?.memory) await memory.load(value)
+    const { requirements } = init
+    if (placement !== undefined && release !== undefined && needsAnything(release)) await requirements.load(value)
     const all = members.all()
     if (placement != null) assertPerApp('placement', value, all)
     const now = node.now()
-    const view = { value, members: all, labelsOf, memory, now, watchingSince: now, plans: plans.get }
+    const view = { value, members: all, labelsOf, requirements, now, watchingSince: now, plans: plans.get }
     const app = appState(value, layer, plans.get)
     const first = await draftPlacement(view, app, placement, release)
     if (first.dataLoss === undefined) return first

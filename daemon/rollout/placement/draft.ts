@@ -8,13 +8,17 @@ import {
   isWrittenOff,
   type ListedMember,
   lacksMemoryToDeploy,
+  NO_REQUIREMENTS,
+  needsAnything,
   type PlacementView,
+  portConflictToDeploy,
   type ReplicaHost,
+  type Requirements,
   replicaHosts,
 } from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
-import { memoryRefusal } from './memory-report.ts'
+import { conflictsAmong, memoryRefusal, portRefusal } from './shortages.ts'
 
 export interface PlacementDraft {
   /** The placement fields to put in the plan. Empty if the app keeps its placement and its hosts. */
@@ -26,16 +30,14 @@ export interface PlacementDraft {
 }
 
 /** A release's requirements for the hosts that run it. */
-export interface ReleaseNeeds {
-  /** The release's memory limit in bytes, or 0 if it declares none. */
-  readonly memory: number
+export interface ReleaseNeeds extends Requirements {
   selects(tags: ListedMember['tags']): boolean
 }
 
 /**
  * Computes the hosts that a plan would run an app on. Throws `bad-input` for an invalid tag pattern, and `refused` for
  * a new placement that cannot be met. `asked` is the placement that a deploy or scale requests. If it is undefined, as
- * in a rollback, the app stays on its current hosts and free memory is not checked.
+ * in a rollback, the app stays on its current hosts and neither memory nor ports are checked.
  */
 export async function draftPlacement(
   view: PlacementView,
@@ -49,7 +51,7 @@ export async function draftPlacement(
   const wanted = former === null ? asked : (asked ?? former.placement)
   if (wanted != null) await compileSelector(wanted.tags)
   await compileSelectors([wanted?.tags ?? [], app.placement?.tags ?? []])
-  const need = asked === undefined ? 0 : (release?.memory ?? 0)
+  const need = asked === undefined ? NO_REQUIREMENTS : (release ?? NO_REQUIREMENTS)
   const change = wanted === undefined ? {} : changeTo(view, app, wanted, need)
   const after =
     change.placement === undefined ? app : { placement: change.placement, assignment: change.assignment ?? null }
@@ -57,26 +59,35 @@ export async function draftPlacement(
     member => member.group === view.value.group && isPlaced(after, member.id, view.labelsOf(member)),
   )
   if (asked != null && hosts.length === 0) assertNotStranded(view, app, after.assignment ?? [])
-  const lacksMemory = lacksMemoryToDeploy(view, app, need)
-  const full = hosts.filter(
-    member =>
-      lacksMemory(member) &&
-      isReachable(member) &&
-      !isWrittenOff(view.value, member.id) &&
-      release?.selects(member.tags),
-  )
-  if (full.length > 0) throw memoryRefusal(view, app, need, full)
+  const isChecked = (member: ListedMember): boolean =>
+    isReachable(member) && !isWrittenOff(view.value, member.id) && release?.selects(member.tags) === true
+  if (needsAnything(need)) assertFits(view, app, need, hosts.filter(isChecked))
   const dataLoss = dataLossOf(view, stored, after, { hosts, changesPlacement: change.placement !== undefined })
   return { change, hosts: new Set(hosts.map(({ id }) => id)), ...(dataLoss && { dataLoss }) }
 }
 
-function changeTo(view: PlacementView, app: App, placement: Placement | null, need: number): PlacementDraft['change'] {
+/** Throws `refused` if one of the members lacks a port or the memory for a release. */
+function assertFits(view: PlacementView, app: App, need: Requirements, members: readonly ListedMember[]): void {
+  const conflicts = conflictsAmong(members, portConflictToDeploy(view, app, need))
+  if (conflicts.length > 0) throw portRefusal(app, conflicts)
+  const full = members.filter(lacksMemoryToDeploy(view, app, need.memory))
+  if (full.length > 0) throw memoryRefusal(view, app, need.memory, full)
+}
+
+const fallsShort = ({ lacksMemory, lacksPort }: ReplicaHost): boolean => lacksMemory === true || lacksPort === true
+
+function changeTo(
+  view: PlacementView,
+  app: App,
+  placement: Placement | null,
+  need: Requirements,
+): PlacementDraft['change'] {
   const isSame = isDeepStrictEqual(placement, app.placement)
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
   const { replicas, failover } = placement
-  const lacksMemory = lacksMemoryToDeploy(view, app, replicas === null ? 0 : need)
+  const perReplica = replicas === null ? NO_REQUIREMENTS : need
   // Exclude written-off hosts. A stateful replica moves off such a host only here, when an operator deploys or scales.
-  const hosts = replicaHosts(view, app, placement, lacksMemory).filter(({ node }) => !isWrittenOff(view.value, node))
+  const hosts = replicaHosts(view, app, placement, perReplica).filter(({ node }) => !isWrittenOff(view.value, node))
   const wanted = { replicas: replicas ?? 1, pinned: failover === null }
   // For an app's first assignment, start from the hosts that already run it, even if down, because they have its data.
   const current =
@@ -85,15 +96,19 @@ function changeTo(view: PlacementView, app: App, placement: Placement | null, ne
   const { assignment } = assignReplicas(wanted, current, hosts)
   if (!isSame) assertEnoughMatch(view, placement, hosts)
   if (!isSame && assignment.length < wanted.replicas) {
-    const full = membersAmong(view, hosts, host => host.state === 'up' && host.lacksMemory === true)
-    if (full.length > 0) throw memoryRefusal(view, app, need, full)
+    assertFits(
+      view,
+      app,
+      need,
+      membersAmong(view, hosts, host => host.state === 'up' && fallsShort(host)),
+    )
     const atLimit = membersAmong(view, hosts, host => host.state === 'up' && host.atLayerLimit === true)
     throw atLimit.length > 0 ? layerLimitRefusal(app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
-  // If the placement is unchanged, a plan moves replicas only if they are pinned or a current host lacks the memory for
-  // the release. The voters make all other moves.
-  const movesNow = wanted.pinned || hosts.some(host => host.lacksMemory && current.includes(host.node))
+  // If the placement is unchanged, a plan moves replicas only if they are pinned or a current host lacks a port or the
+  // memory for the release. The voters make all other moves.
+  const movesNow = wanted.pinned || hosts.some(host => fallsShort(host) && current.includes(host.node))
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
 

@@ -3,7 +3,7 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
-import type { MemoryLimits } from './memory-limits.ts'
+import type { RequirementsCache } from './requirements.ts'
 
 const POLL_MS = 100
 const DRAIN_TIMEOUT_MS = 300_000
@@ -42,7 +42,7 @@ export interface EvacuationInit {
   /** The last known ledger value of this host's group. */
   value(): LedgerValue | undefined
   readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
-  readonly memory: MemoryLimits
+  readonly requirements: RequirementsCache
   /** Called when `reason` has changed. */
   onChange(): void
 }
@@ -63,7 +63,14 @@ export function createEvacuation(
     if (value === undefined || directory.find(self)?.status === 'left') return []
     const live = value.voters.filter(voter => ['alive', 'suspect'].includes(directory.find(voter)?.status ?? ''))
     const hasQuorum = live.length >= majorityOf(value.voters.length)
-    const view = { value, members: directory.all(), labelsOf, memory: init.memory, now: now(), watchingSince: now() }
+    const view = {
+      value,
+      members: directory.all(),
+      labelsOf,
+      requirements: init.requirements,
+      now: now(),
+      watchingSince: now(),
+    }
     const isMoving = (app: App): boolean =>
       app.assignment?.includes(self) ? hasQuorum && canVacate(view, app, self) : statusOf(app)?.state === 'draining'
     return movableIn(value)
@@ -71,15 +78,15 @@ export function createEvacuation(
       .map(({ layer }) => layer)
   }
 
-  /** Loads the apps' memory limits, so that the evacuation does not wait for a replica that fits on no other host. */
-  async function loadLimits(): Promise<void> {
+  /** Loads the apps' requirements, so that the evacuation does not wait for a replica that fits on no other host. */
+  async function loadRequirements(): Promise<void> {
     const value = init.value()
-    if (value !== undefined) await init.memory.load(value)
+    if (value !== undefined) await init.requirements.load(value)
   }
 
   /** Waits for this host's replicas to move, and resolves to true if all of them did. */
   async function untilMoved(limit: AbortSignal): Promise<boolean> {
-    await loadLimits()
+    await loadRequirements()
     log.info(
       { apps: pending(), event: 'evacuating' },
       'keeping this host in service until its replicas are running on other hosts',

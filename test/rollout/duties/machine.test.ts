@@ -70,7 +70,7 @@ test('a duty looks at the value that was loaded for, although a newer one has ar
   const seen: number[] = []
   const duty: Duty = {
     ...dutyFor([]),
-    needs: () => ({ selectors: [], memory: true }),
+    needs: () => ({ selectors: [], requirements: true }),
     start: () => ({
       look(view) {
         seen.push(view.value.version)

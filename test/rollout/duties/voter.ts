@@ -60,7 +60,7 @@ export class TestVoter {
     const defaults: Fleet = {
       self: NODES[0]!,
       members,
-      memory: undefined,
+      requirements: undefined,
       ownGroup: () => 'web',
       policy: () => undefined,
       labelsOf: () => labels,

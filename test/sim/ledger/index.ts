@@ -23,6 +23,7 @@ import {
   withChurn,
   withData,
   withMemory,
+  withPorts,
   withRogue,
   withStages,
   withSystem,
@@ -57,6 +58,8 @@ export interface Options {
   readonly jobs?: boolean
   /** Makes the apps write data, and has hosts change their group and lose disks. Implies churn. */
   readonly data?: boolean
+  /** Makes two apps compete for host ports. Implies churn. */
+  readonly ports?: boolean
   readonly broken?: Broken
   /** `harshReleases` and `always` each force a race condition that a short run would rarely hit. See `Schedule`. */
   readonly harshReleases?: boolean
@@ -89,7 +92,8 @@ export function runSchedule(
     rogue = false,
     jobs = false,
     data = false,
-    churn = data || (!rogue && seed % 4 !== 0),
+    ports = false,
+    churn = data || ports || (!rogue && seed % 4 !== 0),
   }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
@@ -103,7 +107,7 @@ export function runSchedule(
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
   const staged = withStages(schedule, seededRandom(seed + 2 ** 29))
-  const world = createWorld(data ? withData(staged) : staged, random, broken)
+  const world = createWorld(data ? withData(staged) : ports ? withPorts(staged) : staged, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()

@@ -3,15 +3,17 @@ import type { Members } from '../../../daemon/cluster/members/members.ts'
 import { mayBeReplacingSystem, mayConvert } from '../../../daemon/ledger/plans/conversion.ts'
 import { electorateOf } from '../../../daemon/ledger/reconfiguration/electorate.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
+import { type Digest, millis, type NodeId, RUNS_RELEASES } from '../../../protocol/index.ts'
 import {
   createPresence,
   type Fleet,
   type LedgerValue,
   type PlacementView,
+  type Requirements,
   type UnavailableMember,
 } from '../../../rollout/index.ts'
 import { limitOf, memoryOf } from './memory.ts'
+import { portOf } from './ports.ts'
 import { DETECTION_MS } from './schedule.ts'
 import type { Host, Layer, MemberView, World } from './types.ts'
 import { isUpgraded } from './world.ts'
@@ -102,10 +104,17 @@ export function createMemberView(world: World, host: Host): MemberView {
   }
 }
 
-export const placementLookups = (world: World): Pick<Fleet, 'labelsOf' | 'memory'> => ({
+function requirementsOf(world: World, image: Digest): Requirements {
+  const memory = world.broken === 'memory-ignored' ? 0 : limitOf(world, image)
+  const port = world.broken === 'ports-ignored' ? undefined : portOf(world, image)
+  return port === undefined
+    ? { memory }
+    : { memory, ports: () => [{ protocol: 'tcp', host: '', first: port, last: port }] }
+}
+
+export const placementLookups = (world: World): Pick<Fleet, 'labelsOf' | 'requirements'> => ({
   labelsOf: ({ id }) => world.hosts.get(id)!.member.view.labels,
-  memory:
-    world.broken === 'memory-ignored' ? undefined : { limitOf: image => limitOf(world, image), plans: world.plan },
+  requirements: { of: image => requirementsOf(world, image), plans: world.plan },
 })
 
 /** The group as a host sees it when it drafts a plan or installs an app. */

@@ -47,6 +47,7 @@ export const PLANTED = {
   'data-gate-open': 'a host installs an app without asking where its data is',
   'data-loss-unasked': 'a plan may leave data behind without saying so',
   'memory-ignored': 'voters assign replicas without regard to memory',
+  'ports-ignored': 'voters assign replicas without regard to ports',
   'outage-unnoticed': 'a host that has lost its network blames the image for its failing checks',
   'claim-by-gossip': 'a host starts a job if the last value that it heard of shows no other claim',
   'job-restarted': 'a daemon that restarts runs the commands again that it finds on its disk',

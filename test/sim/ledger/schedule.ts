@@ -76,6 +76,8 @@ export interface Schedule {
   readonly reclaimAfterMs?: number | undefined
   /** Gives releases memory limits, and makes hosts too small to fit every release. */
   readonly limitsMemory?: boolean
+  /** Makes the releases of different apps need the same host ports. */
+  readonly sharesPorts?: boolean
   /** The plans' soaks and progress deadline, and whether those without a canary have waves. */
   readonly stages?: Pick<Plan, 'soak' | 'analysis' | 'progressDeadline'> & { readonly hasWaves: boolean }
   /** Leaves out the voters' duties, which a benchmark without faults does not need. */
@@ -210,6 +212,15 @@ export const withData = (schedule: Schedule): Schedule => ({
   upgradedAt: EPOCH_START,
   limitsMemory: false,
   apps: schedule.apps.slice(0, RELEASES.length).map(({ k }, at) => ({ name: RELEASES[at]!, k, isRelease: true })),
+  churn: { ...schedule.churn!, neglected: undefined },
+})
+
+/** Makes the apps releases that compete for ports, under a ledger with the per-app format. */
+export const withPorts = (schedule: Schedule): Schedule => ({
+  ...schedule,
+  sharesPorts: true,
+  upgradedAt: EPOCH_START,
+  apps: RELEASES.map(name => ({ name, k: schedule.apps[0]!.k, isRelease: true })),
   churn: { ...schedule.churn!, neglected: undefined },
 })
 

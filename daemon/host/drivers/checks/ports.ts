@@ -1,6 +1,7 @@
-// Infers from run settings which TCP ports a program uses on the host. Callers must first expand any variables in the
+// Infers from run settings which ports a program uses on the host. Callers must first expand any variables in the
 // settings.
 import { type CheckConfig, type RunSettings, splitHostPort } from '../../../../protocol/index.ts'
+import { addressesOverlap, commonPort, type PortClaim } from '../../../../rollout/index.ts'
 import type { Workload } from '../workload.ts'
 
 export interface PortUser extends Pick<Workload, 'runtime' | 'run'> {
@@ -13,15 +14,7 @@ export interface Endpoint {
   readonly port: number
 }
 
-interface Published {
-  /** The host address that the ports are published on. Empty means all addresses. */
-  readonly host: string
-  readonly first: number
-  readonly last: number
-}
-
-const PUBLISHED_TCP = /^(?:\[?(.*?)\]?:)?(\d+)(?:-(\d+))?:[\d-]+(?:\/tcp)?$/i
-const WILDCARDS = ['', '0.0.0.0', '::']
+const PUBLISHED = /^(?:\[?(.*?)\]?:)?(\d+)(?:-(\d+))?:([\d-]+)(?:\/(\w+))?$/
 
 /** Returns the host and port that a check connects to, or undefined for an `exec` check. */
 export function endpointOf({ http, tcp }: CheckConfig): Endpoint | undefined {
@@ -31,23 +24,23 @@ export function endpointOf({ http, tcp }: CheckConfig): Endpoint | undefined {
   return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'https:' ? 443 : 80)) }
 }
 
-const hostOf = (host: string): string => (host === 'localhost' ? '127.0.0.1' : host)
-export const overlap = (a: string, b: string): boolean =>
-  WILDCARDS.includes(a) || WILDCARDS.includes(b) || hostOf(a) === hostOf(b)
+export const overlap: (a: string, b: string) => boolean = addressesOverlap
 
-function publishedBy({ runtime, run }: PortUser): Published[] {
+function publishedBy({ runtime, run }: PortUser): PortClaim[] {
   return (runtime === 'container' ? run.ports : []).flatMap(text => {
-    const [, host = '', first, last = first] = PUBLISHED_TCP.exec(text) ?? []
+    const [, host = '', first, last = first, inside, protocol = 'tcp'] = PUBLISHED.exec(text.toLowerCase()) ?? []
     // Skip a host port range that maps to a single container port, because the engine picks any free port in it.
-    const isChoice = last !== first && !/:\d+-\d+(\/tcp)?$/i.test(text)
-    return first === undefined || isChoice ? [] : [{ host, first: Number(first), last: Number(last) }]
+    const isChoice = last !== first && !inside?.includes('-')
+    return first === undefined || isChoice ? [] : [{ protocol, host, first: Number(first), last: Number(last) }]
   })
 }
+
+const claimOf = ({ host, port }: Endpoint): PortClaim => ({ protocol: 'tcp', host, first: port, last: port })
 
 /** Whether the program is configured to listen on this endpoint, by a published port, PORT or FLEET_PORT. */
 export function binds(user: PortUser, { host, port }: Endpoint): boolean {
   if (user.runtime === 'process') return user.run.env.PORT === `${port}` || user.ownPort === port
-  return publishedBy(user).some(each => port >= each.first && port <= each.last && overlap(each.host, host))
+  return commonPort(publishedBy(user), [claimOf({ host, port })]) !== undefined
 }
 
 const offers = ({ services }: RunSettings, port: number): boolean =>
@@ -62,25 +55,33 @@ export function mentions({ run }: PortUser, port: number): boolean {
   return offers(run, port) || new RegExp(`[\\s=]((0\\.0\\.0\\.0|\\[::\\])?:)?${port}(\\s|$)`).test(command)
 }
 
-/** Finds a port that two programs would conflict over. `isLocal` tells whether a check's host is this machine. */
-export function sharedPort(a: PortUser, b: PortUser, isLocal: (host: string) => boolean): number | undefined {
-  const checkedBy = (user: PortUser) =>
-    (user.runtime === 'container' && user.run.network === 'private' ? [] : user.run.checks).flatMap(check => {
-      const endpoint = endpointOf(check)
-      return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
-    })
-  // Assume that an app listens on the port in its PORT variable only if one of its health checks uses that port too.
-  // The variable alone proves little, because several apps often get the same variables.
-  const boundBy = (user: PortUser): Published[] => [
-    ...publishedBy(user),
-    ...checkedBy(user).flatMap(each => (binds(user, each) ? [{ ...each, first: each.port, last: each.port }] : [])),
-  ]
-  for (const one of boundBy(a))
-    for (const other of boundBy(b))
-      if (overlap(one.host, other.host) && one.first <= other.last && other.first <= one.last)
-        return Math.max(one.first, other.first)
+/** Tells whether a check's host is the machine that runs the program. */
+type IsLocal = (host: string) => boolean
+
+const checkedBy = ({ run, runtime }: PortUser, isLocal: IsLocal): (Endpoint & { url: string | undefined })[] =>
+  // A private container's checks go to its own address.
+  (runtime === 'container' && run.network === 'private' ? [] : run.checks).flatMap(check => {
+    const endpoint = endpointOf(check)
+    return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
+  })
+
+/**
+ * Lists the ports that a program is certain to bind. The port in its PORT variable counts only if one of its health
+ * checks uses that port too. The variable alone proves little, because several apps often get the same variables.
+ */
+export const boundBy = (user: PortUser, isLocal: IsLocal): PortClaim[] => [
+  ...publishedBy(user),
+  ...checkedBy(user, isLocal).flatMap(each => (binds(user, each) ? [claimOf(each)] : [])),
+]
+
+/** Finds a port that two programs would conflict over. */
+export function sharedPort(a: PortUser, b: PortUser, isLocal: IsLocal): number | undefined {
+  const common = commonPort(boundBy(a, isLocal), boundBy(b, isLocal))
+  if (common !== undefined) return common.port
   // Two services may share a proxy's port, so they conflict only if their checks also use the same URL.
   const declaredBy = (user: PortUser) =>
-    checkedBy(user).filter(each => each.url !== undefined && (binds(user, each) || offers(user.run, each.port)))
+    checkedBy(user, isLocal).filter(
+      each => each.url !== undefined && (binds(user, each) || offers(user.run, each.port)),
+    )
   return declaredBy(a).find(({ url }) => declaredBy(b).some(other => other.url === url))?.port
 }

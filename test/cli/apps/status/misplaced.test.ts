@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { missingReplicas, overcommittedHosts } from '../../../../cli/apps/status/misplaced.ts'
+import { missingReplicas, overcommittedHosts, portConflicts } from '../../../../cli/apps/status/misplaced.ts'
 import type { AppView } from '../../../../protocol/index.ts'
 
 const worker = (failover: number | null, ...reachable: boolean[]) =>
@@ -56,4 +56,16 @@ test('promises no move in a group without a quorum', () => {
 
 test('advises adding a host if the host of a replica is no longer a member', () => {
   expect(missingReplicas({ ...worker(60_000, true), assigned: 2 })).toContain('add a host or scale the app down')
+})
+
+test('names the port and the app that keep a replica off a host, or from serving on one', () => {
+  const hosts = [{ name: 'n2', app: 'dns', port: 53, protocol: 'udp' }]
+  const waiting = { ...worker(60_000, true, false), assigned: 2, ports: { taken: hosts, blocked: [] } }
+  expect(missingReplicas(waiting)).toBe(
+    'worker in web has 1 of 2 replicas; other hosts have its port in use: app dns uses port 53/udp on n2',
+  )
+  expect(portConflicts(waiting)).toBeUndefined()
+  expect(portConflicts({ ...waiting, ports: { taken: [], blocked: hosts } })).toBe(
+    'worker in web needs a port that is in use: app dns uses port 53/udp on n2',
+  )
 })

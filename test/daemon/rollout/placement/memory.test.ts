@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { memoryForReleases } from '../../../../daemon/host/memory.ts'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
-import { createMemoryLimits } from '../../../../daemon/rollout/placement/memory-limits.ts'
-import { memoryShortage } from '../../../../daemon/rollout/placement/memory-report.ts'
+import { createRequirementsCache } from '../../../../daemon/rollout/placement/requirements.ts'
+import { memoryShortage } from '../../../../daemon/rollout/placement/shortages.ts'
 import { millis, type NodeId, type Placement, type Plan, RUNS_RELEASES } from '../../../../protocol/index.ts'
 import { canVacate, type PlacementView, reassignment } from '../../../../rollout/index.ts'
 import { image, knownPlans, NODES, NOW } from '../../../rollout/ledger/fixtures.ts'
@@ -47,7 +47,7 @@ function viewOf({ value }: Group, changes: Record<string, object> = {}): Placeme
     now: NOW,
     watchingSince: millis(0),
     labelsOf: ({ name, tags }) => ({ name, matches: select => select.every(([key, text]) => tags[key] === text) }),
-    memory: { limitOf: digest => LIMITS.get(digest) ?? 0, plans: knownPlans },
+    requirements: { of: digest => ({ memory: LIMITS.get(digest) ?? 0 }), plans: knownPlans },
   }
 }
 
@@ -143,14 +143,14 @@ test("caches the memory limit from a release's manifest, and retries a failed fe
   const second = new Promise(resolve => (answer = resolve))
   const manifest = vi.fn().mockRejectedValueOnce(new Error('no answer')).mockReturnValue(second)
   let now = NOW
-  const limits = createMemoryLimits({ manifest, members: () => [], plans: knownPlans, now: () => now })
+  const limits = createRequirementsCache({ manifest, members: () => [], plans: knownPlans, now: () => now })
   await limits.load(value)
   await limits.load(value)
   now = millis(NOW + 60_000)
   await limits.load(value)
-  expect(limits.limitOf(image('db-600'))).toBe(0)
+  expect(limits.of(image('db-600')).memory).toBe(0)
   answer({ release })
-  await expect.poll(() => limits.limitOf(image('db-600'))).toBe(600 * MIB)
+  await expect.poll(() => limits.of(image('db-600')).memory).toBe(600 * MIB)
   now = millis(NOW + 120_000)
   await limits.load(value)
   expect(manifest).toHaveBeenCalledTimes(2)

@@ -1,13 +1,18 @@
-// Tells an operator which hosts lack memory for an app.
+// Tells an operator which hosts lack memory or a port for an app.
 import { type AppView, FleetError, isReachable } from '../../../protocol/index.ts'
 import {
   type App,
+  blockingConflict,
+  type ConflictLookup,
   claimOf,
+  hasRoom,
   type ListedMember,
   memoryLeft,
   needOf,
   otherApps,
   type PlacementView,
+  portConflictFor,
+  type ReplicaHost,
   replicaHosts,
 } from '../../../rollout/index.ts'
 
@@ -44,17 +49,55 @@ export function memoryShortage(view: PlacementView, app: App): AppView['memory']
   const isOvercommitted = (member: ListedMember): boolean =>
     claimOf(view, app, member) > Math.max(0, memoryLeft(view, member, others))
   const overcommitted = described(view.members.filter(member => isReachable(member) && isOvercommitted(member)))
-  const full = described(hostsPassedOver(view, app))
+  const full = described(hostsPassedOver(view, app, ({ lacksMemory }) => lacksMemory))
   return full.length + overcommitted.length === 0 ? undefined : { needed, full, overcommitted }
 }
 
-/** The hosts that would get a missing replica if they had the memory. */
-function hostsPassedOver(view: PlacementView, app: App): ListedMember[] {
+type HostConflict = NonNullable<AppView['ports']>['taken'][number]
+
+export const conflictsAmong = (members: readonly ListedMember[], conflictOn: ConflictLookup): HostConflict[] =>
+  members.flatMap(member => {
+    const conflict = conflictOn(member)
+    return conflict === undefined ? [] : [{ name: member.name, ...conflict }]
+  })
+
+/** Builds the `refused` error for a release whose ports other apps have. */
+export function portRefusal({ layer }: App, conflicts: readonly HostConflict[]): FleetError {
+  const hosts = conflicts
+    .slice(0, MAX_NAMED)
+    .map(
+      conflict =>
+        `${conflict.name}: app ${conflict.app} already uses port ${conflict.port}${conflict.protocol === 'tcp' ? '' : `/${conflict.protocol}`}`,
+    )
+  const more = conflicts.length > MAX_NAMED ? [`${conflicts.length - MAX_NAMED} more hosts have a port in use`] : []
+  return new FleetError(
+    'refused',
+    `cannot place ${layer}: ${[...hosts, ...more].join('; ')}; choose a different port, change the placement of one of the apps, or add a host`,
+  )
+}
+
+/** Describes the ports that keep an app off a host, or from serving on one. Undefined if there are none. */
+export function portShortage(view: PlacementView, app: App): AppView['ports'] {
+  const passedOver = hostsPassedOver(view, app, ({ lacksPort }) => lacksPort)
+  const taken = conflictsAmong(passedOver, portConflictFor(view, app)).slice(0, MAX_NAMED)
+  const blocked = conflictsAmong(view.members.filter(isReachable), member => blockingConflict(view, app, member)).slice(
+    0,
+    MAX_NAMED,
+  )
+  return taken.length + blocked.length === 0 ? undefined : { taken, blocked }
+}
+
+/** If too few hosts have room for an app's replicas, returns the otherwise suitable hosts that pass `lacks`. */
+function hostsPassedOver(
+  view: PlacementView,
+  app: App,
+  lacks: (host: ReplicaHost) => boolean | undefined,
+): ListedMember[] {
   const { placement, assignment } = app
   if (placement?.replicas == null || assignment === null) return []
   const usable = replicaHosts(view, app, placement).filter(({ matches, state }) => matches && state === 'up')
-  const full = usable.filter(({ node, lacksMemory }) => lacksMemory && !assignment.includes(node))
+  const full = usable.filter(host => !hasRoom(host) && !assignment.includes(host.node))
   if (usable.length - full.length >= placement.replicas) return []
-  const nodes = new Set(full.map(({ node }) => node))
+  const nodes = new Set(full.filter(lacks).map(({ node }) => node))
   return view.members.filter(({ id }) => nodes.has(id))
 }
