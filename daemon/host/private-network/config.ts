@@ -16,6 +16,7 @@ export const networkSchema = z
       .refine(isUsable, 'expected a range of private IPv4 addresses from /8 to /23, such as 10.48.0.0/12')
       .default('10.48.0.0/12'),
     port: z.number().int().min(1).max(65_535).optional(),
+    mtu: z.number().int().min(576).max(9_000).optional(),
   })
   .prefault({})
 export type NetworkConfig = z.infer<typeof networkSchema>

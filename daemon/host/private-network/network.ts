@@ -7,10 +7,11 @@ import { isRoot, type NetworkAccess, type NetworkPlace } from '../drivers/index.
 import { resolverFlags } from '../resolver/index.ts'
 import { ipAddressesOf } from '../services/index.ts'
 import { AddressBook, type Surroundings } from './address-book.ts'
-import { blockAt, blockOf } from './addresses.ts'
+import { blockAt, blockOf, hostAddressIn } from './addresses.ts'
 import type { NetworkConfig } from './config.ts'
 import { endpointText, hasTable, Kernel } from './kernel.ts'
 import { announcedApps, type LocalView, NOTHING_YET } from './local.ts'
+import { Paths } from './paths.ts'
 import { type PeerSources, Peers } from './peers.ts'
 import { otherRoutes } from './routes.ts'
 import {
@@ -23,6 +24,7 @@ import {
 } from './state.ts'
 import { runTool } from './tools.ts'
 import { type NetworkMember, type Topology, topologyOf } from './topology.ts'
+import { type PeerFault, peerWarnings } from './warnings.ts'
 import { openKey, verifyWireGuard, WireGuard, type WireGuardPeer } from './wireguard.ts'
 
 /** How often the member list is compared, on a host that is on the network and on one that is not. */
@@ -30,8 +32,6 @@ const POLL_MS = { active: 100, idle: 1_000 }
 const REPAIR_MS = 5_000
 /** After a restart, the rules in the kernel are better than new ones until the apps' checks have run. */
 const STARTUP_MS = 5_000
-/** A live peer without a handshake for this long is reported. */
-const SILENT_MS = 30_000
 
 /** The names that the DNS zone has for the private network. `name` has no zone suffix. */
 export interface PrivateNames {
@@ -73,6 +73,7 @@ class Network implements PrivateNetwork {
   private readonly peers: Peers
   private readonly wireGuard: WireGuard
   private readonly kernel: Kernel
+  private readonly paths = new Paths()
   private readonly inTurn = createSerialQueue()
   private view: (() => LocalView) | undefined
   private key: string | undefined
@@ -83,6 +84,7 @@ class Network implements PrivateNetwork {
   /** Set while the rules that an earlier daemon left are kept. */
   private keepsRulesUntil: number | undefined
   private repairAt = 0
+  private logged: readonly string[] = []
   /** The member list that the last update saw. */
   private seen: unknown
   private queued: Promise<void> | undefined
@@ -97,7 +99,7 @@ class Network implements PrivateNetwork {
     this.range = parseSubnet(init.config.range)!
     this.book = new AddressBook(init.self, this.range, addressFile.initial)
     this.peers = new Peers(init, peerFile.initial ?? [])
-    this.wireGuard = new WireGuard(keyFileIn(init.dataDir), init.config.port)
+    this.wireGuard = new WireGuard(keyFileIn(init.dataDir), init.config)
     this.kernel = new Kernel(this.wireGuard)
     this.keepsRulesUntil = addressFile.initial && Number.POSITIVE_INFINITY
   }
@@ -185,39 +187,18 @@ class Network implements PrivateNetwork {
   }
 
   warnings(): string[] {
-    const { owners = new Map<number, NetworkMember>(), outsiders = [] } = this.topology ?? {}
-    const { port, range } = this.init.config
-    const peers = [...new Set(owners.values())].filter(({ id, isReachable }) => id !== this.init.self && isReachable)
-    const named = (members: readonly NetworkMember[], text: (names: string) => string): string[] =>
-      members.length === 0
-        ? []
-        : [
-            text(
-              members
-                .slice(0, 5)
-                .map(({ name }) => name)
-                .join(', ') + (members.length > 5 ? ' and others' : ''),
-            ),
-          ]
+    const faults = new Map(
+      this.topology?.outsiders.map((member): [NetworkMember, PeerFault | undefined] => [member, 'outside']),
+    )
+    for (const [block, owner] of this.reachableBlocks())
+      faults.set(
+        owner,
+        faults.get(owner) ?? (this.isHidden(block) ? 'hidden' : this.paths.faultOf(ipText(hostAddressIn(block)))),
+      )
+    const problems = [this.problem ?? [], ...this.kernel.problems.values()].flat()
     return [
-      ...[this.problem ?? [], ...this.kernel.problems.values()]
-        .flat()
-        .map(problem => `the private network is broken: ${problem}`),
-      ...named(
-        peers.filter(({ network }) => this.wireGuard.silentFor(network.key) >= SILENT_MS),
-        names =>
-          `the private network does not reach ${names}; allow UDP port ${port} between the hosts, in at least one direction`,
-      ),
-      ...named(
-        outsiders,
-        names =>
-          `the private network does not reach ${names}, outside this host's range ${range}; give the hosts one network.range`,
-      ),
-      ...named(
-        peers.filter(({ network }) => network.blocks.some(block => this.isHidden(ipNumber(block)))),
-        names =>
-          `the private network does not reach ${names}, because this host has another route to those addresses; choose another network.range`,
-      ),
+      ...problems.map(problem => `the private network is broken: ${problem}`),
+      ...peerWarnings(faults, { ...this.init.config, mtu: this.wireGuard.mtu }),
     ]
   }
 
@@ -226,12 +207,13 @@ class Network implements PrivateNetwork {
     this.queued ??= this.inTurn(async () => {
       this.queued = undefined
       if (this.isStopped) return
-      const before = this.warnings()
       this.problem = await this.reconcile().then(
         () => undefined,
         error => toFleetError(error).message,
       )
-      for (const warning of this.warnings()) if (!before.includes(warning)) this.init.log.warn(warning)
+      const warnings = this.warnings()
+      for (const warning of warnings) if (!this.logged.includes(warning)) this.init.log.warn(warning)
+      this.logged = warnings
       this.schedule()
     })
     return this.queued
@@ -273,6 +255,11 @@ class Network implements PrivateNetwork {
     return { taken: new Set([...blocks, ...hosts].map(each => blockOf(ipNumber(each)))), routes: await otherRoutes() }
   }
 
+  /** The blocks of the other hosts whose daemons answer. A host that is down is reported elsewhere. */
+  private reachableBlocks(): [number, NetworkMember][] {
+    return [...(this.topology?.owners ?? [])].filter(([, { id, isReachable }]) => id !== this.init.self && isReachable)
+  }
+
   private isHidden(block: number): boolean {
     return this.routes.some(route => subnetsOverlap(route, blockAt(block)))
   }
@@ -300,6 +287,14 @@ class Network implements PrivateNetwork {
     await Promise.all(saved).catch(err => isRepair && init.log.warn({ err }, "cannot save the private network's state"))
     if (!(await this.keepsRules())) await this.apply(topology, isRepair)
     init.announce(this.record())
+    const tested = this.reachableBlocks().filter(
+      ([block, { network }]) => ipText(block) === network.blocks[0] && !this.isHidden(block),
+    )
+    if (isRepair && this.kernel.problems.size === 0)
+      void this.paths.testSome(
+        tested.map(([block]) => ipText(hostAddressIn(block))),
+        this.wireGuard.mtu,
+      )
   }
 
   /** Makes sure that this host has a block, and none that another host has won. */

@@ -2,6 +2,7 @@
 import { ipNumber, ipText, type Subnet, subnetText } from '../../../protocol/input/ipv4.ts'
 import type { PortForward, PrivateInstance } from '../drivers/index.ts'
 import { appSubnetAt, blockAt, hostAddressIn, nameRangeOf } from './addresses.ts'
+import { PROBE_PORT } from './paths.ts'
 import type { Attachment } from './state.ts'
 import type { Topology } from './topology.ts'
 
@@ -77,6 +78,8 @@ function isolation(input: RulesInput): string[] {
     ]),
   )
   const published = `ct status dnat ct original ip daddr != ${names}`
+  const host = ipText(hostAddressIn(ownBlocks[0]!))
+  const probe = `ip daddr ${host} udp dport ${PROBE_PORT}`
   const refuseNames = [`ip daddr ${names} meta l4proto tcp reject with tcp reset`, `ip daddr ${names} reject`]
   const arriving = [
     'iif "lo" accept',
@@ -90,7 +93,8 @@ function isolation(input: RulesInput): string[] {
     // A port that the engine has published stays subject to the engine's rules.
     `${published} accept`,
     ...attachments.map(({ subnet }, at) => `ip daddr ${subnetText(appSubnetAt(subnet))} goto app${at}`),
-    `ip saddr @blocks ip daddr ${ipText(hostAddressIn(ownBlocks[0]!))} icmp type echo-request goto admit`,
+    `ip saddr @blocks ip daddr ${host} icmp type echo-request goto admit`,
+    `ip saddr @blocks ${probe} goto admit`,
     'ip daddr @own drop',
     'ip saddr @own goto admit',
     `iifname ${DEFAULT_BRIDGES} goto admit`,
@@ -116,7 +120,7 @@ function isolation(input: RulesInput): string[] {
     chain('arriving', arriving, 'filter hook prerouting priority -90'),
     chain('from-host', fromHost, 'filter hook output priority -90'),
     chain('forwarded', [...refuseNames, clamp], 'filter hook forward priority -90'),
-    chain('tunnel', [`udp dport ${port} goto admit`], 'filter hook input priority -90'),
+    chain('tunnel', [`${probe} reject`, `udp dport ${port} goto admit`], 'filter hook input priority -90'),
   ]
 }
 

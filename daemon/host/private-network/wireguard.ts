@@ -19,6 +19,7 @@ const SESSION_MS = 180_000
 const ATTEMPT_MS = 10_000
 /** The headers of IPv6, UDP and WireGuard. */
 const OVERHEAD_BYTES = 80
+const ETHERNET_MTU = 1500
 const PKCS8_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex')
 const NO_WIREGUARD =
   'the kernel has no WireGuard; load its module, or install wireguard-go and give fleetd /dev/net/tun'
@@ -34,8 +35,6 @@ interface Attempt {
   readonly endpoints: string
   readonly count: number
   readonly at: number
-  /** Since when there has been no session. */
-  readonly since: number
 }
 
 /** Returns the public key for the private key in `file`, which is created if it is missing or damaged. */
@@ -94,17 +93,14 @@ async function createLink(): Promise<void> {
 
 /** Keeps the interface and its peers as wanted. It changes only what differs, so sessions and roamed addresses stay. */
 export class WireGuard {
+  /** The interface's MTU, as of the last `apply`. */
+  mtu = ETHERNET_MTU - OVERHEAD_BYTES
   private attempts = new Map<string, Attempt>()
 
   constructor(
     private readonly keyFile: string,
-    private readonly port: number,
+    private readonly config: { readonly port: number; readonly mtu?: number | undefined },
   ) {}
-
-  /** Returns how long a peer has had no session, or 0 if it has one. */
-  silentFor(key: string): number {
-    return performance.now() - (this.attempts.get(key)?.since ?? performance.now())
-  }
 
   async apply(publicKey: string, peers: readonly WireGuardPeer[]): Promise<void> {
     if (!(await hasLink())) await createLink()
@@ -113,10 +109,10 @@ export class WireGuard {
       .trim()
       .split('\n')
       .map(line => line.split('\t'))
-    const mtu = Math.min((await uplinkMtu()) ?? 1500, 1500) - OVERHEAD_BYTES
-    await runTool('ip', ['link', 'set', WIREGUARD_INTERFACE, 'mtu', `${mtu}`, 'up'])
-    const isSetUp = ownKey === publicKey && port === `${this.port}`
-    const args = isSetUp ? [] : ['private-key', this.keyFile, 'listen-port', `${this.port}`]
+    this.mtu = this.config.mtu ?? Math.min((await uplinkMtu()) ?? ETHERNET_MTU, ETHERNET_MTU) - OVERHEAD_BYTES
+    await runTool('ip', ['link', 'set', WIREGUARD_INTERFACE, 'mtu', `${this.mtu}`, 'up'])
+    const isSetUp = ownKey === publicKey && port === `${this.config.port}`
+    const args = isSetUp ? [] : ['private-key', this.keyFile, 'listen-port', `${this.config.port}`]
     const present = new Map(
       rows.map(([key, , , allowed, handshake]) => [key!, { allowed: allowed!, handshake: Number(handshake) }]),
     )
@@ -147,12 +143,10 @@ export class WireGuard {
   ): string | undefined {
     const [last, now] = [this.attempts.get(key), performance.now()]
     const hasMoved = last !== undefined && last.endpoints !== endpoints.join()
-    const since = hasSession ? Number.POSITIVE_INFINITY : Math.min(now, last?.since ?? now)
     const isDue = hasMoved || (!hasSession && (last === undefined || now - last.at >= ATTEMPT_MS))
     const count = hasMoved || hasSession ? 0 : (last?.count ?? 0)
     attempts.set(key, {
       endpoints: endpoints.join(),
-      since,
       count: count + Number(isDue),
       at: isDue ? now : (last?.at ?? now),
     })

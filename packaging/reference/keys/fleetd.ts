@@ -73,6 +73,10 @@ const REWORDED: Notes = {
       range:
         'The addresses of the private network. Every host of a group needs the same range, and takes 256 addresses for each 15 apps.',
       port: { text: "WireGuard's UDP port.", default: 'the port in `listen`' },
+      mtu: {
+        text: 'The largest packet inside the tunnel.',
+        default: "80 less than the default route's, and at most `1420`",
+      },
     },
   },
   relay: 'Use and provide relays for members behind NAT. It is always off with `lanOnly`.',

@@ -29,6 +29,7 @@ export const SOON = { timeout: 60_000, interval: 250 }
 export interface Machine {
   readonly name: string
   readonly address: string
+  readonly pid: number
   readonly within: readonly string[]
   daemon: Daemon
   sh(script: string): string
@@ -84,7 +85,7 @@ export class Site {
       const curl = spawnWithin(within, ...prefix, 'curl', '-sf', '--noproxy', '*', '--max-time', '2', url)
       return (await curl.stdout!.toArray()).join('').trim()
     }
-    const machine = { name, address, within, sh, get } as Machine
+    const machine = { name, address, pid: host.pid, within, sh, get } as Machine
     this.machines.push(machine)
     return machine
   }

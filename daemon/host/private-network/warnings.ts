@@ -1,0 +1,32 @@
+import type { PathFault } from './paths.ts'
+import type { NetworkMember } from './topology.ts'
+
+const MAX_NAMED = 5
+
+/** `hidden`: this host has another route to the member's block. `outside`: the block is not in this host's range. */
+export type PeerFault = PathFault | 'hidden' | 'outside'
+
+interface Settings {
+  readonly port: number
+  readonly range: string
+  readonly mtu: number
+}
+
+const TEXT: Readonly<Record<PeerFault, (names: string, settings: Settings) => string>> = {
+  silent: (names, { port }) =>
+    `the private network does not reach ${names}; allow UDP port ${port} between the hosts, in at least one direction`,
+  'too-large': (names, { mtu }) =>
+    `packets of ${mtu} bytes do not reach ${names} over the private network, but small ones do; lower network.mtu in fleetd.yaml on both hosts`,
+  hidden: names =>
+    `the private network does not reach ${names}, because this host has another route to those addresses; choose another network.range`,
+  outside: (names, { range }) =>
+    `the private network does not reach ${names}, outside this host's range ${range}; give the hosts one network.range`,
+}
+
+export function peerWarnings(faults: ReadonlyMap<NetworkMember, PeerFault | undefined>, settings: Settings): string[] {
+  return Object.entries(TEXT).flatMap(([fault, text]) => {
+    const names = [...faults].flatMap(([{ name }, found]) => (found === fault ? name : [])).sort()
+    const more = names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''
+    return names.length === 0 ? [] : text(`${names.slice(0, MAX_NAMED).join(', ')}${more}`, settings)
+  })
+}
