@@ -15,6 +15,9 @@ export function fittingSigner(sign: Signer, onTrimmed: (kept: readonly string[])
         return signed
       } catch (error) {
         if (count === 0 || toFleetError(error).code !== 'too-large') throw error
+        // A host can do without the private network, but not without an address.
+        const { network, ...rest } = record
+        if (count === 1 && network !== undefined) return signRecord(rest)
       }
     }
   }

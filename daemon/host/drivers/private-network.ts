@@ -18,6 +18,9 @@ export const NETWORK_DRAIN_MS = 1_000
 export const instanceAddressesIn = (subnet: number): number[] => Object.values(OFFSET).map(offset => subnet + offset)
 export const addressIn = (subnet: string, colour: Colour): string => ipText(ipNumber(subnet) + OFFSET[colour])
 
+export const subnetAround = (address: string): string =>
+  ipText(ipNumber(address) - (ipNumber(address) % APP_SUBNET_SIZE))
+
 export interface NetworkPlace {
   readonly layer: string
   readonly stack: string
@@ -87,6 +90,8 @@ function forwardOf(mapping: string): PortForward | undefined {
     /^(?:([\d.]+):)?(\d+)(?:-(\d+))?:(\d+)(?:-(\d+))?(?:\/(tcp|udp))?$/.exec(mapping.toLowerCase()) ?? []
   const count = Number(lastTarget) - Number(target) + 1
   if (first === undefined || Number(last) - Number(first) + 1 !== count) return undefined
+  // A variable may have made it invalid, and one bad rule would fail the whole table.
+  if (settings.portProblem(mapping) !== undefined) return undefined
   return {
     host: host === '0.0.0.0' ? undefined : host,
     protocol: protocol as 'tcp' | 'udp',

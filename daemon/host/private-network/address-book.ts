@@ -1,9 +1,11 @@
+import { isDeepStrictEqual } from 'node:util'
 import { FleetError, type NodeId } from '../../../protocol/index.ts'
 import { inSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
 import type { NetworkPlace } from '../drivers/index.ts'
-import { assignNames, blockAt, blockOf, chooseAppSubnet, chooseBlock, nameRangeOf } from './addresses.ts'
+import { appSubnetAt, assignNames, blockAt, blockOf, chooseAppSubnet, chooseBlock, nameRangeOf } from './addresses.ts'
 import type { Attachment, StoredAddresses } from './state.ts'
 
+const MAX_FREED = 256
 const REMEDY = 'set network.range in fleetd.yaml to a free range, on every host of the group'
 
 /** What a new block must stay clear of. */
@@ -21,17 +23,19 @@ export class AddressBook {
   blocks: readonly number[] = []
   attachments: readonly Attachment[] = []
   names: ReadonlyMap<string, number> = new Map()
+  private freed: readonly number[] = []
 
-  /** What was stored for another range is void. */
+  /** Addresses that were stored for another range count as freed. */
   constructor(
     private readonly self: NodeId,
     private readonly range: Subnet,
     stored: StoredAddresses | undefined,
   ) {
-    if (stored?.range !== subnetText(range)) return
-    this.blocks = stored.blocks
+    if (stored === undefined) return
     this.attachments = stored.attachments
-    this.names = new Map(stored.names)
+    this.freed = stored.freed
+    if (stored.range === subnetText(range)) [this.blocks, this.names] = [stored.blocks, new Map(stored.names)]
+    else this.free(() => true)
   }
 
   toStore(): StoredAddresses {
@@ -39,6 +43,7 @@ export class AddressBook {
       range: subnetText(this.range),
       blocks: [...this.blocks],
       attachments: [...this.attachments],
+      freed: [...this.freed],
       names: [...this.names],
     }
   }
@@ -50,14 +55,17 @@ export class AddressBook {
   /** Gives an app a subnet. Throws `refused` if there is none. */
   attach(place: NetworkPlace, around: Surroundings): void {
     if (this.find(place) !== undefined) return
-    const subnet = (): number | undefined =>
-      chooseAppSubnet(
-        this.blocks,
-        this.attachments.map(each => each.subnet),
-      )
+    const taken = [...this.attachments.map(each => each.subnet), ...this.lingering(around.routes)]
+    const subnet = (): number | undefined => chooseAppSubnet(this.blocks, each => taken.includes(each), this.freed)
     if (subnet() === undefined) this.addBlock(around)
     const { layer, stack, name, runtime } = place
     this.attachments = [...this.attachments, { layer, stack, name, runtime, subnet: subnet()!, uids: [] }]
+    this.freed = this.freed.filter(each => each !== this.find(place)!.subnet)
+  }
+
+  /** The freed subnets whose bridges still exist. A container may still be running on them. */
+  lingering(routes: readonly Subnet[]): number[] {
+    return this.freed.filter(subnet => routes.some(route => isDeepStrictEqual(route, appSubnetAt(subnet))))
   }
 
   setUsers(place: NetworkPlace, change: (uids: readonly number[]) => number[]): void {
@@ -68,7 +76,11 @@ export class AddressBook {
 
   /** Frees a layer's subnets, except that of `place`. */
   retain(layer: string, place: NetworkPlace | undefined): void {
-    this.attachments = this.attachments.filter(each => each.layer !== layer || (place && isSamePlace(place, each)))
+    this.free(each => each.layer === layer && !(place && isSamePlace(place, each)))
+  }
+
+  detach(place: NetworkPlace): void {
+    this.free(each => isSamePlace(place, each))
   }
 
   /** Throws `refused` if the range has no free block. */
@@ -92,10 +104,15 @@ export class AddressBook {
   /** Gives up blocks that another host has won. Their apps attach again, and restart on their new addresses. */
   giveUp(lost: readonly number[]): void {
     this.blocks = this.blocks.filter(block => !lost.includes(block))
-    this.attachments = this.attachments.filter(({ subnet }) => !lost.includes(blockOf(subnet)))
+    this.free(({ subnet }) => lost.includes(blockOf(subnet)))
   }
 
   assignNames(wanted: Iterable<string>): void {
     this.names = assignNames(this.range, this.names, new Set(wanted))
+  }
+
+  private free(isFreed: (attachment: Attachment) => boolean): void {
+    this.freed = [...this.freed, ...this.attachments.filter(isFreed).map(({ subnet }) => subnet)].slice(-MAX_FREED)
+    this.attachments = this.attachments.filter(each => !isFreed(each))
   }
 }

@@ -43,16 +43,23 @@ export function chooseBlock(
   return index === undefined ? undefined : at(index)
 }
 
-export function chooseAppSubnet(blocks: readonly number[], taken: readonly number[]): number | undefined {
-  for (const block of blocks)
-    for (let subnet = block + APP_SUBNET_SIZE; subnet < block + BLOCK_SIZE; subnet += APP_SUBNET_SIZE)
-      if (!taken.includes(subnet)) return subnet
-  return undefined
+/** Reuses a subnet as late as possible, since a host whose daemon is down still admits it to its former stack. */
+export function chooseAppSubnet(
+  blocks: readonly number[],
+  isTaken: (subnet: number) => boolean,
+  freedOldestFirst: readonly number[],
+): number | undefined {
+  const inBlock = (block: number): number[] =>
+    Array.from({ length: BLOCK_SIZE / APP_SUBNET_SIZE - 1 }, (_, at) => block + (at + 1) * APP_SUBNET_SIZE)
+  return blocks
+    .flatMap(inBlock)
+    .filter(subnet => !isTaken(subnet))
+    .sort((a, b) => freedOldestFirst.indexOf(a) - freedOldestFirst.indexOf(b))[0]
 }
 
 /**
- * Gives each name an address. A name keeps its address while it has no instance, because a client may have looked it up
- * for the last time. Absent names give way only when the addresses run out. Returns `before` if nothing has changed.
+ * Gives each name an address. A name keeps its address while it has no instance, because a client may have cached it.
+ * Absent names are removed only when the addresses run out. Returns `before` if nothing has changed.
  */
 export function assignNames(
   range: Subnet,

@@ -6,7 +6,7 @@ import { runTool } from './tools.ts'
 
 const RULE = `-m mark --mark ${ADMITTED}/${ADMITTED} -j ACCEPT`
 
-/** Docker moves its own chains to the top of FORWARD, and the user's rules in DOCKER-USER keep their say. */
+/** Docker moves its own chains to the top of FORWARD, and the user's rules in DOCKER-USER still apply. */
 const POSITION_IN: Readonly<Record<string, (rules: readonly string[]) => number>> = {
   INPUT: () => 0,
   FORWARD: rules => rules.indexOf('-j DOCKER-USER') + 1,

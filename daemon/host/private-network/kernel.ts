@@ -1,20 +1,21 @@
 import { isIP } from 'node:net'
 import { toFleetError } from '../../../protocol/index.ts'
-import { ipNumber, ipText } from '../../../protocol/input/ipv4.ts'
+import { ipNumber } from '../../../protocol/input/ipv4.ts'
 import { instanceAddressesIn } from '../drivers/index.ts'
 import { hostAddressIn, nameRangeOf } from './addresses.ts'
 import { acceptAdmitted } from './iptables.ts'
-import { allowLoopbackTo, applyRouting, type Routing } from './routes.ts'
+import { allowLoopbackTo, applyRouting, bridgesOf, hostAddresses, type Routing } from './routes.ts'
 import { DELETE_TABLE, type RulesInput, rulesOf, TABLE } from './rules.ts'
 import { runTool } from './tools.ts'
-import { removeWireGuard, type WireGuard, type WireGuardPeer } from './wireguard.ts'
+import { dropStaleFlows } from './udp-flows.ts'
+import { removeOtherPeers, removeWireGuard, type WireGuard, type WireGuardPeer } from './wireguard.ts'
 
-export interface Desired extends RulesInput {
+export interface Desired extends Omit<RulesInput, 'bridges'> {
   readonly key: string
   readonly peers: readonly WireGuardPeer[]
 }
 
-type Part = 'rules' | 'tunnel' | 'routes' | 'firewall' | 'loopback'
+type Part = 'rules' | 'tunnel' | 'routes' | 'firewall' | 'loopback' | 'flows'
 
 export const hasTable = (): Promise<boolean> =>
   runTool('nft', ['list', 'chain', ...TABLE.split(' '), 'admit']).then(
@@ -49,11 +50,14 @@ export class Kernel {
         error => this.problems.set(name, toFleetError(error).message),
       )
     }
-    const rules = rulesOf(desired)
+    const rules = rulesOf({ ...desired, bridges: bridgesOf(attachments.map(({ subnet }) => subnet)) })
     const isLost = isRepair && (this.problems.has('rules') || !(await hasTable()))
     await part('rules', rules, () => runTool('nft', ['-f', '-'], rules), isLost)
-    // Without the rules, a route would let other hosts in.
-    if (this.problems.has('rules')) return
+    // Without the rules, a route would let other hosts in. A revoked host must still lose its tunnel.
+    if (this.problems.has('rules')) {
+      this.applied.delete('tunnel')
+      return removeOtherPeers(peers)
+    }
     await part('tunnel', peers, () => (peers.length === 0 ? removeWireGuard() : this.wireGuard.apply(key, peers)))
     const programs = attachments.filter(({ runtime }) => runtime === 'process')
     const routing: Routing = {
@@ -64,10 +68,17 @@ export class Kernel {
     }
     await part('routes', routing, () => applyRouting(routing))
     await part('firewall', instances, () => acceptAdmitted(true))
-    const gateways = instances
-      .filter(({ forwards }) => forwards.length > 0)
-      .map(({ subnet }) => ipText(ipNumber(subnet) + 1))
-    await part('loopback', [gateways, rules], () => Promise.all(gateways.map(allowLoopbackTo)))
+    const publishing = instances.filter(({ forwards }) => forwards.length > 0)
+    const bridges = bridgesOf(publishing.map(({ subnet }) => ipNumber(subnet)))
+    await part('loopback', [bridges, rules], () => Promise.all(bridges.map(allowLoopbackTo)))
+    const serving = instances.filter(({ isServing }) => isServing).map(({ address }) => address)
+    const flows = {
+      range,
+      instances: [...serving, ...[...desired.topology.targets.values()].flat()],
+      forwards: publishing.flatMap(({ forwards }) => forwards),
+      hostAddresses: hostAddresses(),
+    }
+    await part('flows', flows, () => dropStaleFlows(flows), isRepair && this.problems.has('flows'))
   }
 
   /** Removes all that `apply` has made. */

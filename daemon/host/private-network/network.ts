@@ -30,7 +30,7 @@ import { openKey, verifyWireGuard, WireGuard, type WireGuardPeer } from './wireg
 /** How often the member list is compared, on a host that is on the network and on one that is not. */
 const POLL_MS = { active: 100, idle: 1_000 }
 const REPAIR_MS = 5_000
-/** After a restart, the rules in the kernel are better than new ones until the apps' checks have run. */
+/** After a restart, keep the existing rules until the apps' checks have run. */
 const STARTUP_MS = 5_000
 
 /** The names that the DNS zone has for the private network. `name` has no zone suffix. */
@@ -62,7 +62,9 @@ export interface PrivateNetworkInit extends PeerSources {
 /** Returns undefined under an unprivileged daemon. */
 export async function openPrivateNetwork(init: PrivateNetworkInit): Promise<PrivateNetwork | undefined> {
   if (!isRoot()) return undefined
-  const network = new Network(init, await openAddresses(init.dataDir), await openPeers(init.dataDir))
+  const addresses = await openAddresses(init.dataDir)
+  if (addresses.isDamaged) init.log.warn("cannot read network.json; this host's apps restart on new private addresses")
+  const network = new Network(init, addresses, await openPeers(init.dataDir))
   await network.update()
   return network
 }
@@ -79,14 +81,14 @@ class Network implements PrivateNetwork {
   private key: string | undefined
   private topology: Topology | undefined
   private routes: readonly Subnet[] = []
+  /** The attachments when the routes were last read. */
+  private attached: unknown
   /** Why this host is not on the network although it should be. */
   private problem: string | undefined
   /** Set while the rules that an earlier daemon left are kept. */
   private keepsRulesUntil: number | undefined
   private repairAt = 0
   private logged: readonly string[] = []
-  /** The member list that the last update saw. */
-  private seen: unknown
   private queued: Promise<void> | undefined
   private timer: NodeJS.Timeout | undefined
   private isStopped = false
@@ -140,6 +142,7 @@ class Network implements PrivateNetwork {
     const { self, members, group } = this.init
     try {
       await runTool('nft', ['list', 'tables'])
+      await runTool('conntrack', ['--version'])
       const around = await this.surroundings()
       if (members().some(each => each.id !== self && each.group === group() && each.status !== 'left'))
         await verifyWireGuard()
@@ -153,17 +156,28 @@ class Network implements PrivateNetwork {
 
   async attach(place: NetworkPlace, uid?: number): Promise<string> {
     const known = this.book.find(place)
+    let unsaved: string | undefined
     if (known === undefined || (uid !== undefined && !known.uids.includes(uid))) {
       await this.inTurn(async () => {
         this.book.attach(place, await this.surroundings())
         if (uid !== undefined) this.book.setUsers(place, uids => [...new Set([...uids, uid])])
         this.keepsRulesUntil = undefined
+        await this.addressFile.save(this.book.toStore()).catch(error => {
+          unsaved = toFleetError(error).message
+        })
       })
       await this.update()
     }
     const subnet = this.subnetOf(place)
-    const problem = this.topology === undefined ? this.problem : this.kernel.problems.get('rules')
+    // An app that has its subnet needs only the rules. A new subnet must also be saved and announced.
+    const isNew = known === undefined
+    const problem =
+      (isNew ? unsaved : undefined) ??
+      (isNew || this.topology === undefined ? this.problem : undefined) ??
+      this.kernel.problems.get('rules')
     if (problem === undefined && subnet !== undefined) return subnet
+    if (isNew) this.book.detach(place)
+    void this.update()
     throw new FleetError(
       'unavailable',
       `the private network is not ready: ${problem ?? 'this host is changing its addresses'}`,
@@ -187,14 +201,8 @@ class Network implements PrivateNetwork {
   }
 
   warnings(): string[] {
-    const faults = new Map(
-      this.topology?.outsiders.map((member): [NetworkMember, PeerFault | undefined] => [member, 'outside']),
-    )
-    for (const [block, owner] of this.reachableBlocks())
-      faults.set(
-        owner,
-        faults.get(owner) ?? (this.isHidden(block) ? 'hidden' : this.paths.faultOf(ipText(hostAddressIn(block)))),
-      )
+    const faults = new Map<NetworkMember, PeerFault | undefined>(this.topology?.faults)
+    for (const [address, peer] of this.pathsToTest()) faults.set(peer, faults.get(peer) ?? this.paths.faultOf(address))
     const problems = [this.problem ?? [], ...this.kernel.problems.values()].flat()
     return [
       ...problems.map(problem => `the private network is broken: ${problem}`),
@@ -225,7 +233,7 @@ class Network implements PrivateNetwork {
     const isActive = this.topology !== undefined
     const poll = (): void => {
       const isDue = performance.now() >= this.repairAt && (isActive || this.problem !== undefined)
-      if (isDue || this.init.members() !== this.seen) void this.update()
+      if (isDue || this.peers.haveChanged()) void this.update()
       else this.timer?.refresh()
     }
     this.timer = setTimeout(poll, POLL_MS[isActive ? 'active' : 'idle']).unref()
@@ -255,19 +263,18 @@ class Network implements PrivateNetwork {
     return { taken: new Set([...blocks, ...hosts].map(each => blockOf(ipNumber(each)))), routes: await otherRoutes() }
   }
 
-  /** The blocks of the other hosts whose daemons answer. A host that is down is reported elsewhere. */
-  private reachableBlocks(): [number, NetworkMember][] {
-    return [...(this.topology?.owners ?? [])].filter(([, { id, isReachable }]) => id !== this.init.self && isReachable)
-  }
-
-  private isHidden(block: number): boolean {
-    return this.routes.some(route => subnetsOverlap(route, blockAt(block)))
+  /** The other hosts whose daemons answer, by their private address. A host that is down is reported elsewhere. */
+  private pathsToTest(): Map<string, NetworkMember> {
+    const paths = [...(this.topology?.owners ?? [])].filter(
+      ([block, { id, isReachable, network }]) =>
+        id !== this.init.self && isReachable && ipText(block) === network.blocks[0],
+    )
+    return new Map(paths.map(([block, owner]) => [ipText(hostAddressIn(block)), owner]))
   }
 
   private async reconcile(): Promise<void> {
     const { book, init } = this
-    this.seen = init.members()
-    const others = this.peers.current()
+    const others = this.peers.snapshot()
     const isWanted = book.attachments.length > 0 || others.some(({ network }) => network.apps.length > 0)
     if (!isWanted)
       return this.topology !== undefined || this.keepsRulesUntil !== undefined ? this.shutDown() : undefined
@@ -276,8 +283,8 @@ class Network implements PrivateNetwork {
     if (!isRepair && this.topology === undefined && this.problem !== undefined && book.attachments.length === 0)
       throw new Error(this.problem)
     if (isRepair) this.repairAt = performance.now() + REPAIR_MS
-    if (isRepair || this.topology === undefined)
-      this.routes = (await otherRoutes()).filter(route => subnetsOverlap(route, this.range))
+    if (isRepair || this.topology === undefined || book.attachments !== this.attached) this.routes = await otherRoutes()
+    this.attached = book.attachments
     this.key ??= await openKey(keyFileIn(init.dataDir))
     const topology = await this.claimBlocks(others)
     this.topology = topology
@@ -287,25 +294,27 @@ class Network implements PrivateNetwork {
     await Promise.all(saved).catch(err => isRepair && init.log.warn({ err }, "cannot save the private network's state"))
     if (!(await this.keepsRules())) await this.apply(topology, isRepair)
     init.announce(this.record())
-    const tested = this.reachableBlocks().filter(
-      ([block, { network }]) => ipText(block) === network.blocks[0] && !this.isHidden(block),
-    )
     if (isRepair && this.kernel.problems.size === 0)
-      void this.paths.testSome(
-        tested.map(([block]) => ipText(hostAddressIn(block))),
-        this.wireGuard.mtu,
-      )
+      void this.paths.testSome([...this.pathsToTest().keys()], this.wireGuard.mtu)
   }
 
   /** Makes sure that this host has a block, and none that another host has won. */
   private async claimBlocks(others: readonly NetworkMember[]): Promise<Topology> {
     const { book, init } = this
     if (book.blocks.length === 0) book.addBlock(await this.surroundings())
-    const topology = topologyOf(this.describe(), others, this.range)
+    const inRange = this.routes.filter(route => subnetsOverlap(route, this.range))
+    const topology = topologyOf(this.describe(), others, {
+      range: this.range,
+      isHidden: block => inRange.some(route => subnetsOverlap(route, blockAt(block))),
+      keyHolders: new Map([...(this.topology?.owners.values() ?? [])].map(({ id, network }) => [network.key, id])),
+    })
     const lost = book.blocks.filter(block => topology.owners.get(block)?.id !== init.self)
     if (lost.length === 0) return topology
     const blocks = lost.map(block => subnetText(blockAt(block))).join(', ')
-    init.log.warn({ event: 'block-lost' }, `another host has ${blocks} too; this host's apps restart on new addresses`)
+    init.log.warn(
+      { event: 'block-lost' },
+      `another host also uses ${blocks}; this host's apps restart on new addresses`,
+    )
     book.giveUp(lost)
     return this.claimBlocks(others)
   }
@@ -321,7 +330,7 @@ class Network implements PrivateNetwork {
     const { book, init } = this
     const blocksOf = new Map<NetworkMember, number[]>()
     for (const [block, owner] of topology.owners)
-      if (owner.id !== init.self && !this.isHidden(block)) blocksOf.set(owner, [...(blocksOf.get(owner) ?? []), block])
+      if (owner.id !== init.self) blocksOf.set(owner, [...(blocksOf.get(owner) ?? []), block])
     const peers = [...blocksOf].map(([{ network, addresses }, blocks]): WireGuardPeer => {
       const endpoints = ipAddressesOf(addresses).map(host => endpointText(host, network.port))
       return { key: network.key, endpoints, blocks }
@@ -334,6 +343,7 @@ class Network implements PrivateNetwork {
       peerBlocks: peers.flatMap(({ blocks }) => blocks),
       peers,
       attachments: book.attachments,
+      lingering: book.lingering(this.routes),
       instances: (this.view?.() ?? NOTHING_YET).apps.flatMap(({ instances }) => instances),
       topology,
       names: book.names,
@@ -342,10 +352,10 @@ class Network implements PrivateNetwork {
   }
 
   private async shutDown(): Promise<void> {
-    this.topology = undefined
-    this.keepsRulesUntil = undefined
     this.init.announce(undefined)
     await this.kernel.clear()
+    this.topology = undefined
+    this.keepsRulesUntil = undefined
     await this.addressFile.save(this.book.toStore())
     await this.peerFile.save([])
   }

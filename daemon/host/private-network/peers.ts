@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { isReachable, type NodeId } from '../../../protocol/index.ts'
 import type { StoredPeers } from './state.ts'
@@ -15,11 +16,13 @@ export interface PeerSources {
 
 /**
  * The group's other hosts on the private network. A daemon that has just started lists nobody, and never hears of a
- * peer whose own daemon is down. It therefore goes by what it has stored until it knows better.
+ * peer whose own daemon is down. It therefore uses the stored peers until the member list has them.
  */
 export class Peers {
   private remembered: Map<NodeId, StoredPeers[number]>
   private listed: StoredPeers = []
+  private taken: readonly NetworkMember[] = []
+  private compared: unknown
 
   constructor(
     private readonly sources: PeerSources,
@@ -42,6 +45,21 @@ export class Peers {
       if (peer.group !== group || isRevoked(id) || day - peer.day > REMEMBERED_DAYS) this.remembered.delete(id)
     this.listed = found.map(({ isReachable: _, ...peer }) => ({ ...peer, group, day }) as StoredPeers[number])
     return [...found, ...[...this.remembered.values()].map(peer => ({ ...peer, isReachable: false }))]
+  }
+
+  /** Returns the current peers, and remembers them for `haveChanged`. */
+  snapshot(): NetworkMember[] {
+    const peers = this.current()
+    this.taken = peers
+    return peers
+  }
+
+  /** Most changes of the member list, such as a new load figure, do not concern the network. */
+  haveChanged(): boolean {
+    const members = this.sources.members()
+    if (members === this.compared) return false
+    this.compared = members
+    return !isDeepStrictEqual(this.current(), this.taken)
   }
 
   toStore(): StoredPeers {

@@ -72,9 +72,17 @@ export async function applyRouting(routing: Routing | undefined): Promise<void> 
   if (commands.length > 0) await runTool('ip', ['-force', '-batch', '-'], `${commands.join('\n')}\n`)
 }
 
-/** Lets connections to a published port on 127.0.0.1 reach the bridge with this gateway. The rules keep it one-way. */
-export async function allowLoopbackTo(gateway: string): Promise<void> {
-  for (const [name, addresses] of Object.entries(networkInterfaces()))
-    if (addresses?.some(({ address }) => address === gateway))
-      await writeFile(`/proc/sys/net/ipv4/conf/${name}/route_localnet`, '1')
+/** Lists the engines' bridges for these app subnets. A bridge without a container is left out. */
+export function bridgesOf(subnets: readonly number[]): string[] {
+  const gateways = subnets.map(subnet => ipText(subnet + 1))
+  return Object.entries(networkInterfaces())
+    .filter(([name, addresses]) => /^[\w.-]+$/.test(name) && addresses?.some(each => gateways.includes(each.address)))
+    .map(([name]) => name)
 }
+
+export const hostAddresses = (): string[] =>
+  Object.values(networkInterfaces()).flatMap(addresses => addresses?.map(({ address }) => address) ?? [])
+
+/** Lets connections to a published port on 127.0.0.1 reach the bridge. The rules keep it one-way. */
+export const allowLoopbackTo = (bridge: string): Promise<void> =>
+  writeFile(`/proc/sys/net/ipv4/conf/${bridge}/route_localnet`, '1')

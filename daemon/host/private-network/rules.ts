@@ -1,4 +1,4 @@
-// Writes the nftables table. Only numbers and addresses go into it, never a name.
+// Writes the nftables table. Only numbers, addresses and the kernel's interface names go into it.
 import { ipNumber, ipText, type Subnet, subnetText } from '../../../protocol/input/ipv4.ts'
 import type { PortForward, PrivateInstance } from '../drivers/index.ts'
 import { appSubnetAt, blockAt, hostAddressIn, nameRangeOf } from './addresses.ts'
@@ -22,6 +22,10 @@ export interface RulesInput {
   /** The blocks of other hosts that this host has a route to. */
   readonly peerBlocks: readonly number[]
   readonly attachments: readonly Attachment[]
+  /** The subnets that apps have given up, but that may still have a container. */
+  readonly lingering: readonly number[]
+  /** The interfaces of the apps' subnets, as the kernel names them. */
+  readonly bridges: readonly string[]
   readonly instances: readonly PrivateInstance[]
   readonly topology: Pick<Topology, 'stacks' | 'targets'>
   readonly names: ReadonlyMap<string, number>
@@ -58,9 +62,10 @@ const chain = (name: string, rules: readonly string[], hook?: string): string =>
 const stackSet = ({ topology }: RulesInput, stack: string): string =>
   `@stack${[...topology.stacks.keys()].indexOf(stack)}`
 
-/** N1. The host of the destination decides, since only it knows the ports of its services. */
+/** The host of the destination decides, since only it knows the ports of its services. */
 function isolation(input: RulesInput): string[] {
-  const { attachments, instances, port, ownBlocks } = input
+  const { attachments, instances, port, ownBlocks, bridges } = input
+  const closed = input.lingering.map(subnet => `ip daddr ${subnetText(appSubnetAt(subnet))} ct state new drop`)
   const names = subnetText(nameRangeOf(input.range))
   const servicesIn = (subnet: number): string[] =>
     instances
@@ -73,7 +78,7 @@ function isolation(input: RulesInput): string[] {
       `ip saddr ${stackSet(input, stack)} goto admit`,
       `ip saddr != @blocks iifname != ${DEFAULT_BRIDGES} drop`,
       ...servicesIn(subnet).map(match => `${match} goto admit`),
-      // Dropping lets a client retry while the news of its own subnet is still on its way.
+      // Dropping lets a client retry until this host learns the client's subnet.
       'drop',
     ]),
   )
@@ -83,6 +88,8 @@ function isolation(input: RulesInput): string[] {
   const refuseNames = [`ip daddr ${names} meta l4proto tcp reject with tcp reset`, `ip daddr ${names} reject`]
   const arriving = [
     'iif "lo" accept',
+    ...closed,
+    `ip saddr @blocks ip saddr != @own iifname != ${WG} drop`,
     'ip saddr @blocks fib saddr . iif oif missing drop',
     'ct state established,related ip saddr @blocks goto admit',
     'ct state established,related ip daddr @blocks goto admit',
@@ -102,11 +109,13 @@ function isolation(input: RulesInput): string[] {
   ]
   const fromHost = [
     ...refuseNames,
+    // The daemon runs the checks, and root could enter any container anyway.
+    'meta skuid 0 accept',
+    ...closed,
+    ...bridges.map(name => `oifname "${name}" ip daddr { 224.0.0.0/4, 255.255.255.255 } drop`),
     'ip daddr != @own accept',
     'ct state established,related accept',
     `${published} accept`,
-    // The daemon runs the checks, and root could enter any container anyway.
-    'meta skuid 0 accept',
     ...attachments.flatMap(({ stack, subnet, uids }) => [
       ...uids.map(uid => `meta skuid ${uid} ip daddr ${stackSet(input, stack)} accept`),
       ...servicesIn(subnet).map(match => `${match} accept`),
@@ -121,6 +130,8 @@ function isolation(input: RulesInput): string[] {
     chain('from-host', fromHost, 'filter hook output priority -90'),
     chain('forwarded', [...refuseNames, clamp], 'filter hook forward priority -90'),
     chain('tunnel', [`${probe} reject`, `udp dport ${port} goto admit`], 'filter hook input priority -90'),
+    // Without the tunnel, these packets would take the default route, in plain text.
+    chain('leaving', [`ip daddr @blocks ip daddr != @own oifname != ${WG} drop`], 'filter hook postrouting priority 0'),
   ]
 }
 
@@ -147,7 +158,13 @@ function translation(input: RulesInput): string[] {
   ]
   const forwards = instances.flatMap(({ address, forwards }) => forwards.map(each => forwardRule(each, address)))
   const toPublished = 'ip daddr != @own fib daddr type local goto published'
+  // A program's address is one of the host's, so an engine would send its connections to a port that it has published.
+  const unchanged = attachments
+    .filter(({ runtime }) => runtime === 'process')
+    .map(({ subnet }) => `ip daddr ${subnetText(appSubnetAt(subnet))} dnat to ip daddr`)
+  const fromHost = [...unchanged, `ip daddr ${names} goto names`, toPublished]
   const arriving = [
+    ...unchanged,
     `ip daddr ${names} ip saddr @own goto names`,
     `ip daddr ${names} iifname ${DEFAULT_BRIDGES} goto names`,
     `ip daddr != ${LOOPBACK} ${toPublished}`,
@@ -173,7 +190,7 @@ function translation(input: RulesInput): string[] {
     chain('names', byName),
     chain('published', forwards),
     chain('translate-arriving', arriving, 'nat hook prerouting priority -110'),
-    chain('translate-from-host', [`ip daddr ${names} goto names`, toPublished], 'nat hook output priority -110'),
+    chain('translate-from-host', fromHost, 'nat hook output priority -110'),
     chain('translate-leaving', leaving, 'nat hook postrouting priority 90'),
   ]
 }

@@ -25,6 +25,8 @@ const addressesSchema = z.object({
   range: z.string(),
   blocks: z.array(address),
   attachments: z.array(attachmentSchema),
+  /** The subnets that apps have given up, oldest first. */
+  freed: z.array(address),
   names: z.array(z.tuple([z.string(), address])),
 })
 export type StoredAddresses = z.infer<typeof addressesSchema>
@@ -45,12 +47,13 @@ export type StoredPeers = z.infer<typeof peersSchema>
 export interface StoredFile<T> {
   /** Undefined if the file is missing or damaged. */
   readonly initial: T | undefined
+  readonly isDamaged: boolean
   /** Writes the value if it has changed. */
   save(value: T): Promise<void>
 }
 
 async function openFile<T>(path: string, schema: z.ZodType<T>): Promise<StoredFile<T>> {
-  let text = String((await readIfThere(path).catch(() => undefined)) ?? '')
+  let text = String((await readIfThere(path).catch(() => 'unreadable')) ?? '')
   let initial: T | undefined
   try {
     initial = schema.parse(JSON.parse(text))
@@ -59,6 +62,7 @@ async function openFile<T>(path: string, schema: z.ZodType<T>): Promise<StoredFi
   }
   return {
     initial,
+    isDamaged: initial === undefined && text !== '',
     async save(value) {
       const next = `${JSON.stringify(value)}\n`
       if (next !== text) await writeDurably(path, next)

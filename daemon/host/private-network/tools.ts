@@ -2,7 +2,13 @@ import { FleetError } from '../../../protocol/index.ts'
 import { runCommand } from '../../base/command.ts'
 
 const TIMEOUT_MS = 30_000
-const PACKAGES = { ip: 'iproute2', nft: 'nftables', wg: 'wireguard-tools', iptables: 'iptables' } as const
+const PACKAGES = {
+  ip: 'iproute2',
+  nft: 'nftables',
+  wg: 'wireguard-tools',
+  iptables: 'iptables',
+  conntrack: 'conntrack',
+} as const
 
 export const toolPath = (): string => `${process.env.PATH}:/usr/sbin:/sbin`
 

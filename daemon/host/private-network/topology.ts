@@ -4,6 +4,7 @@ import type { Address, NodeId, PrivateNetworkRecord } from '../../../protocol/in
 import { ipNumber, type Subnet } from '../../../protocol/input/ipv4.ts'
 import { APP_SUBNET_SIZE } from '../drivers/index.ts'
 import { blockOf, isBlockOf } from './addresses.ts'
+import type { PeerFault } from './warnings.ts'
 
 export interface NetworkMember {
   readonly id: NodeId
@@ -15,33 +16,63 @@ export interface NetworkMember {
 }
 
 export interface Topology {
-  /** The owner of each block. */
+  /** The owner of each block that this host can reach. */
   readonly owners: ReadonlyMap<number, NetworkMember>
   /** The app subnets of each stack that has an app on this host. */
   readonly stacks: ReadonlyMap<string, ReadonlySet<string>>
   /** The instances that get new connections, by name: `APP.STACK.stack` for those stacks, and `NAME.service`. */
   readonly targets: ReadonlyMap<string, readonly string[]>
-  /** The members with a block outside this host's range. */
-  readonly outsiders: readonly NetworkMember[]
+  /** The members that this host cannot reach, in whole or in part. */
+  readonly faults: ReadonlyMap<NetworkMember, PeerFault>
+}
+
+export interface Viewpoint {
+  readonly range: Subnet
+  /** Whether this host has another route to a block. */
+  isHidden(block: number): boolean
+  /** The member that has had each WireGuard key so far. It keeps the key if another one announces it too. */
+  readonly keyHolders: ReadonlyMap<string, NodeId>
 }
 
 /** A name leads to the instances of the best rank that it has. Within a stack, it may lead to one that is starting. */
 const RANK = { healthy: 0, starting: 1, lastSeenHealthy: 2, none: 3 } as const
 
-export function topologyOf(self: NetworkMember, others: readonly NetworkMember[], range: Subnet): Topology {
-  // Two halves of a partition may have chosen the same block. The lower id keeps it, and the other host moves.
-  const members = [self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1))
-  const owners = new Map<number, NetworkMember>()
-  const keys = new Set([self.network.key])
-  const outsiders: NetworkMember[] = []
+function ownersOf(
+  self: NetworkMember,
+  members: readonly NetworkMember[],
+  { range, isHidden, keyHolders }: Viewpoint,
+): Pick<Topology, 'owners' | 'faults'> {
+  const faults = new Map<NetworkMember, PeerFault>()
+  const holders = new Map([[self.network.key, self]])
   for (const member of members) {
-    if (member !== self && keys.has(member.network.key)) continue
-    keys.add(member.network.key)
-    const blocks = member.network.blocks.map(ipNumber)
-    if (!blocks.every(block => isBlockOf(range, block))) outsiders.push(member)
-    else for (const block of blocks) if (!owners.has(block)) owners.set(block, member)
+    const { key } = member.network
+    if (!holders.has(key) || (keyHolders.get(key) === member.id && holders.get(key) !== self)) holders.set(key, member)
   }
+  const hasApps = ({ network }: NetworkMember, block: number): boolean =>
+    network.apps.some(({ subnet }) => blockOf(ipNumber(subnet)) === block)
+  const owners = new Map<number, NetworkMember>()
+  for (const member of members) {
+    const blocks = member.network.blocks.map(ipNumber)
+    if (holders.get(member.network.key) !== member) faults.set(member, 'same-key')
+    else if (!blocks.every(block => isBlockOf(range, block))) faults.set(member, 'outside')
+    // Two halves of a partition may have chosen the same block. A host with apps in it keeps it, and else the lower id.
+    else
+      for (const block of blocks) {
+        const rival = owners.get(block)
+        if (rival === undefined || (hasApps(member, block) && !hasApps(rival, block))) owners.set(block, member)
+      }
+  }
+  for (const [block, owner] of owners)
+    if (owner !== self && isHidden(block)) {
+      owners.delete(block)
+      faults.set(owner, 'hidden')
+    }
+  return { owners, faults }
+}
 
+export function topologyOf(self: NetworkMember, others: readonly NetworkMember[], viewpoint: Viewpoint): Topology {
+  const members = [self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1))
+  const { owners, faults } = ownersOf(self, members, viewpoint)
   const stacks = new Map(self.network.apps.map(({ stack }) => [stack, new Set<string>()]))
   const best = new Map<string, { rank: number; addresses: string[] }>()
   const offer = (name: string, ifRunning: number, address: string | undefined): void => {
@@ -63,5 +94,5 @@ export function topologyOf(self: NetworkMember, others: readonly NetworkMember[]
       if (stacks.has(stack)) offer(`${name}.${stack}.stack`, rankOf(isHealthy, RANK.starting), address)
     }
   }
-  return { owners, stacks, outsiders, targets: new Map([...best].map(([name, { addresses }]) => [name, addresses])) }
+  return { owners, stacks, faults, targets: new Map([...best].map(([name, { addresses }]) => [name, addresses])) }
 }

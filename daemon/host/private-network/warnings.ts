@@ -4,7 +4,7 @@ import type { NetworkMember } from './topology.ts'
 const MAX_NAMED = 5
 
 /** `hidden`: this host has another route to the member's block. `outside`: the block is not in this host's range. */
-export type PeerFault = PathFault | 'hidden' | 'outside'
+export type PeerFault = PathFault | 'hidden' | 'outside' | 'same-key'
 
 interface Settings {
   readonly port: number
@@ -20,7 +20,9 @@ const TEXT: Readonly<Record<PeerFault, (names: string, settings: Settings) => st
   hidden: names =>
     `the private network does not reach ${names}, because this host has another route to those addresses; choose another network.range`,
   outside: (names, { range }) =>
-    `the private network does not reach ${names}, outside this host's range ${range}; give the hosts one network.range`,
+    `the private network does not reach ${names}, outside this host's range ${range}; set the same network.range on every host`,
+  'same-key': names =>
+    `the private network does not reach ${names}, whose WireGuard key another host also uses; delete network.key in its data directory, and restart its fleetd`,
 }
 
 export function peerWarnings(faults: ReadonlyMap<NetworkMember, PeerFault | undefined>, settings: Settings): string[] {

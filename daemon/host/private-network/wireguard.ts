@@ -32,7 +32,7 @@ export interface WireGuardPeer {
 }
 
 interface Attempt {
-  readonly endpoints: string
+  readonly endpoints: readonly string[]
   readonly count: number
   readonly at: number
 }
@@ -76,6 +76,14 @@ export async function removeWireGuard(): Promise<void> {
   if (await hasLink()) await runTool('ip', ['link', 'del', WIREGUARD_INTERFACE])
 }
 
+export async function removeOtherPeers(peers: readonly WireGuardPeer[]): Promise<void> {
+  if (!(await hasLink())) return
+  const present = (await runTool('wg', ['show', WIREGUARD_INTERFACE, 'peers'])).split('\n')
+  const others = present.filter(each => each !== '' && !peers.some(({ key }) => key === each))
+  if (others.length > 0)
+    await runTool('wg', ['set', WIREGUARD_INTERFACE, ...others.flatMap(key => ['peer', key, 'remove'])])
+}
+
 async function createLink(): Promise<void> {
   if (await addKernelLink(WIREGUARD_INTERFACE)) return
   if (!hasUserspace()) throw new FleetError('unavailable', NO_WIREGUARD)
@@ -114,19 +122,22 @@ export class WireGuard {
     const isSetUp = ownKey === publicKey && port === `${this.config.port}`
     const args = isSetUp ? [] : ['private-key', this.keyFile, 'listen-port', `${this.config.port}`]
     const present = new Map(
-      rows.map(([key, , , allowed, handshake]) => [key!, { allowed: allowed!, handshake: Number(handshake) }]),
+      rows.map(([key, , inUse, allowed, handshake]) => [
+        key!,
+        { inUse, allowed: allowed!, handshake: Number(handshake) },
+      ]),
     )
     const wanted = new Set(peers.map(({ key }) => key))
     for (const key of present.keys()) if (!wanted.has(key)) args.push('peer', key, 'remove')
     const attempts = new Map<string, Attempt>()
     for (const peer of peers) {
-      const { allowed = '', handshake = 0 } = present.get(peer.key) ?? {}
+      const { inUse, allowed = '', handshake = 0 } = present.get(peer.key) ?? {}
       const blocks = peer.blocks
         .map(block => subnetText(blockAt(block)))
         .sort()
         .join()
       const changes = allowed.split(',').sort().join() === blocks ? [] : ['allowed-ips', blocks]
-      const endpoint = this.nextEndpoint(peer, Date.now() - handshake * 1000 < SESSION_MS, attempts)
+      const endpoint = this.nextEndpoint(peer, Date.now() - handshake * 1000 < SESSION_MS ? inUse : undefined, attempts)
       // Turning the keepalive on sends a packet at once, which starts a handshake.
       if (endpoint !== undefined) changes.push('endpoint', endpoint, 'persistent-keepalive', 'off', 'peer', peer.key)
       if (changes.length > 0) args.push('peer', peer.key, ...changes, 'persistent-keepalive', `${KEEPALIVE_S}`)
@@ -138,15 +149,17 @@ export class WireGuard {
   /** Returns an address to try: the next one while there is no session, and the first one if the peer has moved. */
   private nextEndpoint(
     { key, endpoints }: WireGuardPeer,
-    hasSession: boolean,
+    working: string | undefined,
     attempts: Map<string, Attempt>,
   ): string | undefined {
     const [last, now] = [this.attempts.get(key), performance.now()]
-    const hasMoved = last !== undefined && last.endpoints !== endpoints.join()
+    const hasSession = working !== undefined
+    const hasChanged = last !== undefined && last.endpoints.join() !== endpoints.join()
+    const hasMoved = hasChanged && (!hasSession || (last.endpoints.includes(working) && !endpoints.includes(working)))
     const isDue = hasMoved || (!hasSession && (last === undefined || now - last.at >= ATTEMPT_MS))
     const count = hasMoved || hasSession ? 0 : (last?.count ?? 0)
     attempts.set(key, {
-      endpoints: endpoints.join(),
+      endpoints,
       count: count + Number(isDue),
       at: isDue ? now : (last?.at ?? now),
     })

@@ -21,6 +21,7 @@ export const SITE_NEEDS = [
   ...DOCKER_NEEDS,
   'nft',
   'wg',
+  'conntrack',
   'wireguard-go',
   'curl',
 ]

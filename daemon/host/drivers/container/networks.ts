@@ -1,4 +1,5 @@
 // The engine's networks for apps on the private network: a bridge for each subnet, named after it.
+import { existsSync } from 'node:fs'
 import pLimit from 'p-limit'
 import { FleetError } from '../../../../protocol/index.ts'
 import { ipNumber, ipText, subnetText } from '../../../../protocol/input/ipv4.ts'
@@ -55,6 +56,10 @@ export function networkFlags(
     '--cap-drop=NET_RAW',
     `--dns-search=${stack}.stack.fleet`,
     '--dns-opt=ndots:1',
+    // The rules filter only IPv4. Docker turns IPv6 off by itself.
+    ...(engine.name === 'podman' && existsSync('/proc/sys/net/ipv6')
+      ? ['--sysctl=net.ipv6.conf.eth0.disable_ipv6=1']
+      : []),
   ]
   // The host remembers the hardware address of the last container that had this IP address. Docker handles that itself.
   const mac = ['02', '42', ...address.split('.').map(part => Number(part).toString(16).padStart(2, '0'))].join(':')

@@ -6,7 +6,7 @@ import { foreignAnswer } from '../checks/port-owner.ts'
 import { endpointOf } from '../checks/ports.ts'
 import type { ProgramData } from '../data/program-data.ts'
 import type { ActiveSettings } from '../driver.ts'
-import { addressIn, forwardsOf, type PrivateInstance } from '../private-network.ts'
+import { addressIn, forwardsOf, type PrivateInstance, subnetAround } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import { createProgram, type Program, type ProgramSpec } from '../process/program.ts'
 import { DEFAULT_STOP } from '../process/stop-order.ts'
@@ -58,6 +58,7 @@ export class Instance implements MonitoredProgram {
   private readonly follower: VariableFollower
   /** The settings and environment that the current run was started with. */
   private started: Started | undefined
+  private adoptedAt: { readonly subnet: string; readonly address: string } | undefined
   private resolveAgainAt = 0
 
   constructor(
@@ -92,11 +93,10 @@ export class Instance implements MonitoredProgram {
   }
 
   onNetwork(isServing: boolean): PrivateInstance | undefined {
-    const { attached, run } = this.started?.instance ?? {}
-    if (attached === undefined || run === undefined) return undefined
-    const { subnet, address } = attached
+    const { subnet, address } = this.started?.instance.attached ?? this.adoptedAt ?? {}
+    if (subnet === undefined || address === undefined) return undefined
     const servicePorts = this.services().map(({ port, protocol }) => ({ port, protocol }))
-    return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(run) : [] }
+    return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(this.run()) : [] }
   }
 
   /** The environment for hooks and checks. `image` is the one that they are run for. */
@@ -149,6 +149,7 @@ export class Instance implements MonitoredProgram {
     await this.program.stop(this.run().stopTimeout)
     if (workload !== undefined) await this.layer.workloads.runtimes.of(workload)?.stopped(this.colour)
     this.started = undefined
+    this.adoptedAt = undefined
     this.outdated = undefined
   }
 
@@ -194,7 +195,12 @@ export class Instance implements MonitoredProgram {
 
   /** Prepares the environment for the checks and hooks of an adopted program, which skips the normal start. */
   private async resolveAdopted(shown?: Variables): Promise<void> {
-    await this.resolve((await this.program.leftoverVariables()) ?? shown)
+    const variables = (await this.program.leftoverVariables()) ?? shown
+    // A running container keeps its ports while its environment cannot be prepared.
+    const address = variables?.FLEET_PRIVATE_ADDRESS
+    this.address ??= address
+    this.adoptedAt = address === undefined ? undefined : { address, subnet: subnetAround(address) }
+    await this.resolve(variables)
       .then(instance => this.layer.workloads.runtimes.of(this.workload()!)?.adopt?.(instance))
       .catch(error =>
         this.layer.init.log.error(

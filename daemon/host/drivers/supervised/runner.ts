@@ -154,16 +154,16 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { slots, stopping } = this.context
     const { pins, runtimes } = this.workloads
     await this.instances.settle(stopping)
-    // If the layer has no image any more, keep its saved run settings: a restarted daemon needs them to find the
-    // layer's data and logs.
     const { digest } = slots.current()
-    if (digest === undefined) return
-    const workload = this.workloads.current()
+    const workload = digest && this.workloads.current()
     if (this.tasks?.isPreDeploying() !== true) {
       const place = workload && networkPlaceOf(this.init.layer, workload)
       const uid = place?.runtime === 'process' ? await this.instances.current.dataOwner() : undefined
       await this.init.host.network?.retain(this.init.layer, place, uid)
     }
+    // If the layer has no image any more, keep its saved run settings: a restarted daemon needs them to find the
+    // layer's data and logs.
+    if (digest === undefined) return
     // Clean up after an undeploy, unless the next deploy is already running its pre-deploy command.
     if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
