@@ -20,7 +20,7 @@ export const ROLLOUT: Notes = {
     default: '`rolling`, unless `canary` or `waves` is set',
   },
   order: {
-    text: 'With `start-first`, a host starts the new release beside the old one, and moves the traffic once it is healthy. The old one stops after `minHealthy`. Services and checks must use `${FLEET_PORT}`, and both instances share `FLEET_DATA`. Restarts and rollbacks follow the order of the release that they start.',
+    text: 'With `start-first`, a host starts the new release beside the old one, and moves the traffic once it is healthy. The old one stops after `minHealthy`. Services and checks must use `${FLEET_PORT}`, unless the app is on the private network. Both instances share `FLEET_DATA`. Restarts and rollbacks follow the order of the release that they start.',
     default: '`stop-first`',
   },
   coordination: {

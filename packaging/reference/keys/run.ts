@@ -129,7 +129,8 @@ export const CONTAINER: Notes = {
   },
 }
 
-export const SERVICE_PORT: string = 'The port on the host that callers connect to.'
+export const SERVICE_PORT: string =
+  "The port that callers connect to: the host's, or the app's own on the private network."
 
 export const SERVICE: Notes = {
   port: SERVICE_PORT,

@@ -28,3 +28,11 @@ test('drops addresses from a member record that is too large', () => {
 test('rejects a record that is too large even with no addresses', () => {
   expect(() => signWith(-1)).toThrow('remove or shorten some tags')
 })
+
+test('drops the private network from a member record before its last address', () => {
+  const signer = fittingSigner(
+    (kind, body) => sign(kind, '', millis(1), body, [key]),
+    () => undefined,
+  )
+  expect(signer(RECORD, { addresses, network: { key: 'x'.repeat(LIMITS.record) } }).body).toEqual({ addresses })
+})

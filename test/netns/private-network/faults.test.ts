@@ -1,0 +1,174 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { deploy, expectExit, writeFiles } from '../../process/deploy/fleet.ts'
+import { runWithin } from '../../support/isolated-host.ts'
+import { lacks } from '../../support/needs.ts'
+import { allSeeAlive } from '../support.ts'
+import { answering, type Machine, SITE_NEEDS, Site, SOON } from './site.ts'
+
+const CHECK = { interval: '1s', timeout: '5s' }
+const PATIENTLY = { ...SOON, timeout: 90_000 }
+
+describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { timeout: 240_000 }, () => {
+  let site: Site
+  let [a, b, c] = [] as Machine[]
+
+  /** Deploys a service that answers with its name. On a, b and c it is a program, a container and a container. */
+  async function offer(name: string, host: Machine) {
+    const services = { [name]: { port: 80 } }
+    if (host !== a) {
+      const run = { network: 'private', services, checks: [{ tcp: 80, ...CHECK }] }
+      return site.deploy({ name, hosts: [host.name], ...answering(80, name), run })
+    }
+    const directory = writeFiles(join(site.box.dir, 'apps', name), { 'www/index.html': name })
+    const command = 'exec busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:80 -h www'
+    const run = { network: 'private', command, services, checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:80', ...CHECK }] }
+    return deploy(a.daemon, directory, { name, placement: { hosts: [host.name] }, run })
+  }
+
+  async function untilAllReachEachOther(hosts = [a, b, c]): Promise<void> {
+    for (const from of hosts)
+      for (const { name } of hosts)
+        await expect
+          .poll(() => from.get(`http://on-${name}.service.fleet/`), {
+            ...PATIENTLY,
+            message: `${from.name} to ${name}`,
+          })
+          .toBe(`on-${name}`)
+  }
+
+  const doctorSays = async (): Promise<string> => (await a.daemon.ctl('doctor')).stdout
+  const stateFile = ({ daemon }: Machine): string => join(daemon.dir, 'network.json')
+
+  async function cutPower(host: Machine): Promise<void> {
+    host.daemon.kill('SIGKILL')
+    await host.daemon.exited()
+    const engine = { b: 'podman rm --all --force --time=0', c: 'docker rm --force $(docker ps --quiet)' }[host.name]
+    host.sh(`${engine ?? `pkill -KILL --ns $$ --nslist net -f '^busybox httpd'`}
+      ip link del fleetd-wg; nft delete table ip fleetd; ip route flush proto 194; ip address flush dev lo label lo:fleetd`)
+  }
+
+  beforeAll(async () => {
+    site = await Site.create()
+    a = await site.join(await site.plug('a', 'program'))
+    b = await site.join(await site.plug('b', 'podman'))
+    c = await site.join(await site.plug('c', 'docker'))
+    await allSeeAlive([a, b, c].map(({ daemon }) => daemon))
+    // Like ufw with its defaults, and the ports that the manual names.
+    for (const host of [a, b])
+      host.sh(`iptables -P FORWARD DROP; iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT
+        iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -p tcp --dport 7946 -j ACCEPT`)
+  }, 300_000)
+  afterAll(() => site?.close(), 120_000)
+
+  test('a route that the range would hide is named before anything changes', async () => {
+    a.sh('ip route add 10.0.0.0/8 via 192.0.2.254')
+    expect(await offer('on-a', a)).toMatchObject({
+      code: 5,
+      stderr: expect.stringMatching(/a: .*route to 10.0.0.0\/8; set network.range/),
+    })
+    a.sh('ip route del 10.0.0.0/8')
+    expect(a.sh('nft list tables; ip link')).not.toMatch(/table ip fleetd|fleetd-wg/)
+  })
+
+  test('hosts reach each other beside a firewall that drops by default', async () => {
+    for (const result of await Promise.all([a, b, c].map(host => offer(`on-${host.name}`, host)))) expectExit(result, 0)
+    await untilAllReachEachOther()
+  })
+
+  test('after a power cut, two hosts find each other with no quorum', async () => {
+    const before = [b, c].map(host => JSON.parse(readFileSync(stateFile(host), 'utf8')).blocks)
+    const healthyPeersOf = ({ daemon }: Machine): number =>
+      JSON.parse(readFileSync(join(daemon.dir, 'network-peers.json'), 'utf8')).filter(
+        peer => peer.network.apps[0]?.services[0]?.isHealthy,
+      ).length
+    await expect.poll(() => [b, c].map(healthyPeersOf), SOON).toEqual([2, 2])
+    for (const host of [a, b, c]) await cutPower(host)
+    // The daemons cannot gossip either, so they have only what they stored.
+    c.sh('iptables -I INPUT -p tcp --dport 7946 -j DROP; iptables -I OUTPUT -p tcp --dport 7946 -j DROP')
+    for (const host of [b, c]) host.daemon = await host.daemon.restart()
+    await untilAllReachEachOther([b, c])
+    expect([b, c].map(host => JSON.parse(readFileSync(stateFile(host), 'utf8')).blocks)).toEqual(before)
+    c.sh('iptables -D INPUT -p tcp --dport 7946 -j DROP; iptables -D OUTPUT -p tcp --dport 7946 -j DROP')
+    a.daemon = await a.daemon.restart()
+    await untilAllReachEachOther()
+  })
+
+  test('it follows a host whose address changes', async () => {
+    c.sh(`ip address del ${c.address}/24 dev eth0; ip address add 192.0.2.77/24 dev eth0`)
+    await untilAllReachEachOther()
+  })
+
+  test('it reaches a host behind NAT', async () => {
+    const router = await site.plug('router', 'program')
+    const hidden = await site.plug('hidden', 'program')
+    runWithin(site.lan.within, 'sh', '-ec', `ip link set dev hidden nomaster netns ${router.pid}`)
+    router.sh(`ip address add 172.31.0.1/24 dev hidden; ip link set dev hidden up; sysctl -qw net.ipv4.ip_forward=1
+      iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE --random`)
+    hidden.sh('ip address flush dev eth0; ip address add 172.31.0.2/24 dev eth0; ip route add default via 172.31.0.1')
+    await site.join(hidden)
+    const directory = writeFiles(join(site.box.dir, 'apps/on-hidden'), { 'www/index.html': 'on-hidden' })
+    const run = {
+      network: 'private',
+      command: 'exec busybox httpd -f -p 80 -h www',
+      services: { 'on-hidden': { port: 80 } },
+    }
+    await allSeeAlive([a, b, c, hidden].map(({ daemon }) => daemon))
+    expectExit(await deploy(a.daemon, directory, { name: 'on-hidden', placement: { hosts: ['hidden'] }, run }), 0)
+    await untilAllReachEachOther([b, hidden])
+
+    expectExit(await hidden.daemon.ctl('leave'), 0)
+    await hidden.daemon.exited()
+    expect(hidden.sh('nft list tables; ip address; ip route')).not.toMatch(
+      /table ip fleetd|fleetd-wg|lo:fleetd|proto 194/,
+    )
+  })
+
+  test('two hosts that have chosen the same block while they were apart part ways', async () => {
+    for (const host of [b, c]) await cutPower(host)
+    const [ofB, ofC] = [b, c].map(host => JSON.parse(readFileSync(stateFile(host), 'utf8')))
+    const attachments = [{ ...ofC.attachments[0], subnet: ofB.attachments[0].subnet }]
+    writeFileSync(stateFile(c), JSON.stringify({ ...ofC, blocks: ofB.blocks, attachments }))
+    for (const { daemon } of [b, c]) writeFileSync(join(daemon.dir, 'network-peers.json'), '[]')
+    runWithin(site.lan.within, 'ip', 'link', 'set', 'dev', 'c', 'nomaster')
+    for (const host of [b, c]) host.daemon = await host.daemon.restart()
+    for (const host of [b, c]) await untilAllReachEachOther([host])
+    const instanceOn = (host: Machine): string =>
+      host.sh(`getent hosts instances.on-${host.name}.on-${host.name}.stack.fleet`).split(' ')[0]!
+    expect(instanceOn(c)).toBe(instanceOn(b))
+
+    runWithin(site.lan.within, 'ip', 'link', 'set', 'dev', 'c', 'master', 'lan')
+    await untilAllReachEachOther()
+    expect(instanceOn(c)).not.toBe(instanceOn(b))
+    expect([b, c].filter(({ daemon }) => daemon.log().includes('block-lost'))).toHaveLength(1)
+  })
+
+  test('doctor names a pair of hosts whose path loses large packets, or all', async () => {
+    b.sh(
+      `nft 'table ip path { chain in { type filter hook prerouting priority -400; ip saddr ${a.address} udp dport 7946 ip length > 1300 drop; }; }'`,
+    )
+    a.daemon = await a.daemon.restart()
+    await expect
+      .poll(doctorSays, { ...PATIENTLY, interval: 2_000 })
+      .toMatch(/a: packets of 1420 bytes do not reach b .* network.mtu/)
+    b.sh(`nft add rule ip path in ip saddr ${a.address} udp dport 7946 drop`)
+    await expect
+      .poll(doctorSays, { ...PATIENTLY, interval: 2_000 })
+      .toMatch(/a: the private network does not reach b; allow UDP port 7946/)
+    b.sh('nft delete table ip path')
+    await expect.poll(doctorSays, { ...PATIENTLY, interval: 2_000 }).not.toContain('private network')
+  })
+
+  test('nothing is left once the last app is undeployed', async () => {
+    for (const app of ['on-a', 'on-b', 'on-c']) expectExit(await a.daemon.ctl('undeploy', app), 0)
+    const traces = ({ name, sh }: Machine): string =>
+      sh(
+        `nft list tables; ip address; ip route; iptables -S; ${{ b: 'podman network ls', c: 'docker network ls' }[name] ?? ''}`,
+      )
+    for (const host of [a, b, c])
+      await expect
+        .poll(() => traces(host), SOON)
+        .not.toMatch(/table ip fleetd|fleetd-wg|lo:fleetd|proto 194|0x1000000|fleetd-10-/)
+  })
+})
