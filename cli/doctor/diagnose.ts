@@ -5,6 +5,7 @@ import { INVITES } from './invites.ts'
 import { ISOLATION } from './isolation.ts'
 import { NAMES } from './names.ts'
 import { NETWORK } from './network.ts'
+import { PRIVATE_NETWORK } from './private-network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
 import { TARGETS } from './targets.ts'
@@ -19,6 +20,7 @@ const CHECKS: readonly Check[] = [
   HOLDERS,
   ...RELEASES_AND_SETTINGS,
   NAMES,
+  PRIVATE_NETWORK,
   ISOLATION,
   INVITES,
 ]

@@ -7,6 +7,7 @@ import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
 import { gatherInvites } from './invites.ts'
 import { gatherSharedUsers } from './isolation.ts'
+import { gatherPrivateNetwork } from './private-network.ts'
 import { gatherReleases } from './release-facts.ts'
 import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
@@ -47,17 +48,19 @@ export async function gather(context: Context): Promise<Facts> {
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
   const voterReport = gatherVoters(client)
   // Each of these may wait for hosts that do not answer, so they run side by side.
-  const [listed, checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
-    client.call('GET /v1/rollouts'),
-    client.call('GET /v1/checkup'),
-    gatherReleases(context, members, voterReport),
-    gatherTargets(client),
-    voterReport,
-    gatherFetches(client, members),
-    gatherInvites(client),
-    gatherSharedUsers(client),
-    ...groups.map(group => limit(() => ledgerOf(group))),
-  ])
+  const [listed, checkup, releases, targets, voters, fetches, invites, sharedUsers, privateNetwork, ...ledgers] =
+    await Promise.all([
+      client.call('GET /v1/rollouts'),
+      client.call('GET /v1/checkup'),
+      gatherReleases(context, members, voterReport),
+      gatherTargets(client),
+      voterReport,
+      gatherFetches(client, members),
+      gatherInvites(client),
+      gatherSharedUsers(client),
+      gatherPrivateNetwork(client),
+      ...groups.map(group => limit(() => ledgerOf(group))),
+    ])
   return {
     fleetctl,
     info,
@@ -69,6 +72,7 @@ export async function gather(context: Context): Promise<Facts> {
     promises,
     targets,
     fetches,
+    privateNetwork,
     ...releases,
     ...voters,
     rebooting: await rebootingGroups(context, voters.voters ?? []),

@@ -3,6 +3,7 @@ import type {
   CheckupResult,
   Divergence,
   GroupVoters,
+  HostOnNetwork,
   HostPromiseView,
   HostSharedUser,
   Info,
@@ -45,6 +46,8 @@ export interface Facts {
    */
   readonly sharedUsers?: readonly HostSharedUser[]
   readonly sharedUsersError?: string
+  /** What the hosts on the private network report, or why they could not be asked. Absent with an older daemon. */
+  readonly privateNetwork?: { readonly hosts: readonly HostOnNetwork[] } | { readonly error: string } | undefined
   /** Why `releases` could not be read. */
   readonly releasesError?: string
   /**

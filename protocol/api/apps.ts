@@ -224,6 +224,15 @@ export type SharedUser = z.infer<typeof sharedUserSchema>
 const hostSharedUserSchema = sharedUserSchema.extend({ node: nodeId, name: z.string(), group: label })
 export type HostSharedUser = z.infer<typeof hostSharedUserSchema>
 
+const hostOnNetworkSchema = z.object({
+  node: nodeId,
+  name: z.string(),
+  group: label,
+  /** The faults that the host finds in the private network, each with its remedy. Null if the host did not answer. */
+  warnings: list(z.string()).nullable(),
+})
+export type HostOnNetwork = z.infer<typeof hostOnNetworkSchema>
+
 const group = z.strictObject({ group: label })
 
 export const APP_ROUTES = {
@@ -241,6 +250,11 @@ export const APP_ROUTES = {
     summary:
       'List apps that expose secrets or volumes by sharing a Unix user. If many hosts in a group run the same images, only 16 of them are checked',
     result: z.object({ shared: list(hostSharedUserSchema) }),
+  },
+  'GET /v1/private-network': {
+    summary:
+      'List the faults that hosts find in the private network. If many hosts in a group run the same images, only 16 of them are asked',
+    result: z.object({ hosts: list(hostOnNetworkSchema) }),
   },
   'GET /v1/manifests/:digest': {
     summary: "Get an image's manifest from this daemon or from a member that has the image",

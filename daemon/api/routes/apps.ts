@@ -7,6 +7,7 @@ import {
   capabilitiesOf,
   FleetError,
   grantsOf,
+  type HostOnNetwork,
   type HostSharedUser,
   type HostVerdict,
   isReachable,
@@ -38,7 +39,7 @@ import { memberFinder } from './member-finder.ts'
 const CONCURRENCY = 32
 /** The most warnings that a host's verdict can hold. */
 const MAX_NOTES = 8
-/** When checking which apps share a Unix user, query at most this many hosts with the same group and images. */
+/** When checking Unix users or the private network, query at most this many hosts with the same group and images. */
 const MAX_ALIKE = 16
 /** The time limit for reading a ledger from a quorum. After that, the cached value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
@@ -155,6 +156,18 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       return { shared: (await Promise.all(hosts.map(member => limit(ask, member)))).flat() }
     },
 
+    async 'GET /v1/private-network'(_request, signal) {
+      // A host that cannot join its group's network announces nothing, so it is asked too.
+      const inUse = new Set(present().flatMap(({ group, network }) => (network === undefined ? [] : group)))
+      const isOnNetwork = (member: MemberSnapshot): boolean =>
+        inUse.has(member.group) && isReachable(member) && capabilitiesOf(member).joinsPrivateNetwork
+      const ask = async ({ id: node, name, group }: MemberSnapshot): Promise<HostOnNetwork> => {
+        return { node, name, group, warnings: await appPeers.networkWarnings(node, signal).catch(() => null) }
+      }
+      const [hosts, limit] = [fewOfEachKind(present().filter(isOnNetwork)), pLimit(CONCURRENCY)]
+      return { hosts: await Promise.all(hosts.map(member => limit(ask, member))) }
+    },
+
     async 'GET /v1/manifests/:digest'({ params: { digest } }, signal) {
       const manifest = await appPeers.manifest(digest, signal)
       if (manifest === undefined)
@@ -242,7 +255,7 @@ const mayRunReleases = (member: MemberSnapshot): boolean =>
 
 /**
  * Samples up to `MAX_ALIKE` members for each combination of group and images. A sample is enough, because hosts with
- * the same group and images nearly always run their apps as the same Unix users.
+ * the same group and images nearly always run their apps as the same Unix users, and test their paths to all others.
  */
 function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
   const counts = new Map<string, number>()

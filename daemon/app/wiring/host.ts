@@ -201,6 +201,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     random,
     programUsers: createProgramUsers(apps),
     forecast: isolation.forecast,
+    networkWarnings: () => privateNetwork?.warnings() ?? [],
     preflight: createPreflight(node, {
       config: { ...config, layers: { ...config.layers, ...builtIn } },
       layers,

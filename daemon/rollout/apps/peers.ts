@@ -35,6 +35,10 @@ const MANIFEST_TIMEOUT_MS = 20_000
 const MAX_MESSAGE_BYTES = 2 * LIMITS.manifest
 const MAX_WARNINGS = 8
 
+const warningsSchema = z.array(z.string().max(LIMITS.reason)).max(MAX_WARNINGS)
+const shortened = (warnings: readonly string[]): string[] =>
+  warnings.slice(0, MAX_WARNINGS).map(text => text.slice(0, LIMITS.reason))
+
 const reportSchema = z.object({
   /** The layer's status, which is fresher than gossip. Null if the host no longer reports the layer. */
   status: layerStatusSchema.nullable(),
@@ -42,7 +46,7 @@ const reportSchema = z.object({
   reason: z.string().max(LIMITS.reason),
   /** Explains what the layer is waiting for, or why it is idle. */
   explanation: z.string().max(LIMITS.reason),
-  warnings: z.array(z.string().max(LIMITS.reason)).max(MAX_WARNINGS).optional(),
+  warnings: warningsSchema.optional(),
   /** The layer's previous image, which is still installed beside the current one. */
   previous: z
     .object({
@@ -79,6 +83,8 @@ export interface AppPeers {
   programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
   /** Asks a host whether an operator has put data of an app on its disk. Needs `tracksAppData`. */
   hasRestoredData(node: NodeId, app: string, signal: AbortSignal): Promise<boolean>
+  /** Fetches the faults that a host finds in the private network. Needs `joinsPrivateNetwork`. */
+  networkWarnings(node: NodeId, signal: AbortSignal): Promise<string[]>
   /**
    * Looks up an image's manifest. Returns undefined if no responding member has the image. Unlike an image fetch, this
    * stores nothing and does not rely on signatures.
@@ -95,6 +101,7 @@ export interface AppPeersInit {
   readonly forecast: AppIsolation['forecast']
   readonly programUsers: (candidate: Preflight | null) => Promise<ProgramUsers>
   readonly dataOwners: Pick<DataOwners, 'inspect'>
+  readonly networkWarnings: () => readonly string[]
   readonly random: Random
 }
 
@@ -127,6 +134,11 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
     { question: fields.digest, answer: fields.bytes(LIMITS.manifest).nullable(), timeoutMs: MANIFEST_TIMEOUT_MS },
     async image => (await store.manifestBytes(image)) ?? null,
   )
+  const networkWarnings = rpc(
+    'network-warnings',
+    { question: z.null(), answer: warningsSchema, timeoutMs: USERS_TIMEOUT_MS },
+    () => shortened(init.networkWarnings()),
+  )
   const lookUp = createManifestLookup({
     holders: image =>
       members().flatMap(member => (canBeAsked(member) && member.images.includes(image) ? member.id : [])),
@@ -143,7 +155,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
       async name => {
         const layer = layers.find(each => each.name === name)
         if (layer === undefined) return null
-        const warnings = (await layer.warnings()).slice(0, MAX_WARNINGS).map(text => text.slice(0, LIMITS.reason))
+        const warnings = shortened(await layer.warnings())
         const reason = layer.health().reason.slice(0, LIMITS.reason)
         return {
           status: layer.isGone() ? null : layer.status(),
@@ -175,6 +187,7 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
       { question: fields.label, answer: z.boolean(), timeoutMs: USERS_TIMEOUT_MS },
       async app => (await init.dataOwners.inspect(app)) === 'restored',
     ),
+    networkWarnings: (node, signal) => networkWarnings(node, null, signal),
     manifest: async (image, signal) => store.image(image)?.manifest ?? lookUp(image, signal),
   }
 }

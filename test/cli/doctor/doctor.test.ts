@@ -55,6 +55,13 @@ const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): 
   remedy: 'set run.user',
 })
 
+const onNetwork = ({ id: node, name, group }: MemberView, warnings: string[] | null) => ({
+  node,
+  name,
+  group,
+  warnings,
+})
+
 /** A member whose fleetd runs from an image in its agent layer, as it does after an upgrade rollout. */
 const UPGRADED: MemberView = {
   ...ALPHA,
@@ -72,6 +79,7 @@ function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Che
     promises: [],
     releases: [],
     sharedUsers: [],
+    privateNetwork: { hosts: [] },
     targets: { layers: [], unknown: [] },
     ...rest,
     checkup: {
@@ -126,6 +134,7 @@ test('on a healthy fleet, doctor finds no problems and summarizes each check', (
       'releases: none is deployed',
       'settings: no host needs a restart to apply changed run settings',
       'names skipped: DNS resolution was not checked on alpha',
+      'private-network: no app uses it',
       'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',
       'invites: this daemon is too old to list invites',
     ],
@@ -155,6 +164,14 @@ test('the last report of an offline device does not count as passing checks', ()
 test('reports that an old daemon cannot check whether apps share a Unix user', () => {
   const { skipped } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
   expect(skipped).toContain('too old to check whether apps share a user')
+})
+
+test('the private network passes only if every host that was asked has answered', () => {
+  const checkOf = (privateNetwork: Facts['privateNetwork']) =>
+    diagnose(facts({ privateNetwork })).find(({ check }) => check === 'private-network')
+  expect(checkOf({ hosts: [onNetwork(ALPHA, []), onNetwork(BETA, [])] })?.good).toBe('2 hosts checked, no fault found')
+  expect(checkOf({ hosts: [onNetwork(ALPHA, []), onNetwork(BETA, null)] })?.skipped).toBe('no answer from beta')
+  expect(checkOf(undefined)?.skipped).toContain('too old')
 })
 
 test('reports a host that cannot resolve .fleet names even though its resolver is enabled', () => {
@@ -587,6 +604,24 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     "warns when the apps' users cannot be checked",
     facts({ sharedUsersError: 'timed out' }),
     [/^isolation warning: failed to check whether apps share an OS user: timed out/],
+  ],
+  [
+    'reports each fault of the private network once, with its host',
+    facts({
+      privateNetwork: {
+        hosts: [onNetwork(ALPHA, ['no reply', 'too large']), onNetwork(BETA, ['no reply']), onNetwork(GAMMA, null)],
+      },
+    }),
+    [
+      /^private-network problem: alpha: no reply \|.* on alpha: journalctl/,
+      /^private-network problem: alpha: too large \|/,
+      /^private-network problem: beta: no reply \|.* on beta: journalctl/,
+    ],
+  ],
+  [
+    'warns when the private network cannot be checked',
+    facts({ privateNetwork: { error: 'timed out' } }),
+    [/^private-network warning: .*could not be checked: timed out/],
   ],
   [
     'reports hosts that reject a release, grouped by reason',
