@@ -33,7 +33,7 @@ import {
 import { requirementsOf } from '../../rollout/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
-import { checkServices } from './deployer-checks.ts'
+import { checkServicesAndStack } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
@@ -202,7 +202,9 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       const grants = deployer === null ? undefined : grantsOf(cluster.trust.demand().policy, [deployer])
       const lookup = { members: list, ledger: groups.known, manifest: appPeers.manifest }
       const warnings =
-        release === undefined || body.restart ? [] : await checkServices(release, params.group, grants, lookup, signal)
+        release === undefined || body.restart
+          ? []
+          : await checkServicesAndStack(release, params.group, grants, lookup, signal)
       let asked = 0
       const ask = async (member: MemberSnapshot): Promise<CheckedHost> => {
         const verdict = await verdictOf(member, { question: body, deployer }, app, signal)

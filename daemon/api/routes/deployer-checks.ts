@@ -17,6 +17,7 @@ import {
 import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
 import {
+  assertMayJoinStack,
   assertMayOffer,
   clashWarning,
   delegateOf,
@@ -42,9 +43,10 @@ export const createDeployers = (deps: ServerDeps): Deployers => ({
 
 /**
  * Returns a warning for each of a release's services that something else in the group offers too. `grants` are those of
- * the deployer that signs the release, if any. Throws `unauthorized` if the deployer may not add such a service.
+ * the deployer that signs the release, if any. Throws `unauthorized` if the deployer may not add such a service,
+ * or may not enter the release's stack.
  */
-export async function checkServices(
+export async function checkServicesAndStack(
   release: Release,
   group: string,
   grants: readonly Deployer[] | undefined,
@@ -53,7 +55,11 @@ export async function checkServices(
 ): Promise<string[]> {
   const clashes = await serviceClashes(release, group, lookup, signal)
   const place = { layer: release.layer, group }
-  if (grants !== undefined) assertMayOffer(clashes, delegateOf(grants, place), place)
+  if (grants !== undefined) {
+    const deployer = delegateOf(grants, place)
+    assertMayOffer(clashes, deployer, place)
+    await assertMayJoinStack(release, undefined, deployer, place, lookup, signal)
+  }
   return clashes.flatMap(clash => clashWarning(clash, place) ?? [])
 }
 
@@ -77,7 +83,7 @@ export async function assertDeployerMayRun(
     assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
     const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
     if (manifest.release !== undefined && grants !== undefined)
-      await checkServices(manifest.release, group, grants, services, signal)
+      await checkServicesAndStack(manifest.release, group, grants, services, signal)
     const actual = `${manifest.name}:${manifest.version}`
     if (version !== actual)
       throw new FleetError(

@@ -1,37 +1,46 @@
-// The apps of a stack reach each other on every port, so a key for one app may not put it beside another's (S5).
+// The apps of a stack reach each other on every port, so a key for one app may not put it beside another's.
 import { FleetError } from '../../../protocol/index.ts'
 import { appsOf } from '../../../rollout/index.ts'
-import type { Workload } from '../../host/drivers/index.ts'
 import type { ServiceLookup } from './service-owners.ts'
 import type { AppPlace, Delegate } from './user-choice.ts'
 
-/** Takes unparsed run settings too, which may be those of a newer fleetd. */
-const stackOf = (app: string, run: { network?: unknown; stack?: unknown } | undefined): unknown =>
-  run?.network === 'private' ? (run.stack ?? app) : undefined
+/** A workload or a release. A release's run settings are unparsed, and may be those of a newer fleetd. */
+interface Runnable {
+  readonly run: { readonly network?: unknown; readonly stack?: unknown }
+}
 
-/** Throws `unauthorized` if a deployer's release would add its app to a stack with an app that the key does not cover. */
+function stackOf(app: string, runnable: Runnable | undefined): string | undefined {
+  if (runnable?.run.network !== 'private') return undefined
+  return typeof runnable.run.stack === 'string' ? runnable.run.stack : app
+}
+
+/**
+ * Throws `unauthorized` if a deployer's release would add its app to a stack that is named like an app that the key
+ * does not cover. That app's network does not matter, because an operator may move it into the stack later.
+ */
 export async function assertMayJoinStack(
-  { run }: Pick<Workload, 'run'>,
-  current: Pick<Workload, 'run'> | undefined,
+  next: Runnable,
+  current: Runnable | undefined,
   deployer: Pick<Delegate, 'deploys'>,
   { layer, group }: AppPlace,
   { ledger, manifest }: Pick<ServiceLookup, 'ledger' | 'manifest'>,
   signal: AbortSignal,
 ): Promise<void> {
-  const [stack, value] = [stackOf(layer, run), ledger(group)]
-  if (stack === undefined || stack === stackOf(layer, current?.run) || value === undefined) return
+  const [stack, value] = [stackOf(layer, next), ledger(group)]
+  if (stack === undefined || stack === stackOf(layer, current)) return
+  if (value === undefined)
+    throw new FleetError(
+      'unavailable',
+      `cannot check whether a deployer key may add ${layer} to the stack ${stack}, because the ledger of group ${group} is not known yet; try again when its voters answer`,
+    )
   const apps = appsOf(value).filter(app => app.layer === stack || app.layer.startsWith(`${stack}-`))
-  const releaseOf = async (image: Parameters<typeof manifest>[0]) => (await manifest(image, signal))?.release
-  const own = apps.find(app => app.layer === layer)?.target
-  if (own != null && stackOf(layer, (await releaseOf(own.image))?.run) === stack) return
-  for (const { layer: other, target, terms } of apps.filter(app => app.layer !== layer && !deployer.deploys(app.layer)))
-    for (const image of [target?.image ?? [], terms?.image ?? []].flat()) {
-      const release = await releaseOf(image)
-      // A release that cannot be found may be in the stack.
-      if (release === undefined || stackOf(other, release.run) === stack)
-        throw new FleetError(
-          'unauthorized',
-          `a deployer key may not add ${layer} to the stack ${stack}, because it could then reach app ${other}; have an operator deploy the first release in that stack`,
-        )
-    }
+  const owner = apps.find(app => app.layer !== layer && !deployer.deploys(app.layer))
+  if (owner === undefined) return
+  // The target is an operator's release, or passed this check when its plan was submitted.
+  const target = apps.find(app => app.layer === layer)?.target
+  if (target != null && stackOf(layer, (await manifest(target.image, signal))?.release) === stack) return
+  throw new FleetError(
+    'unauthorized',
+    `a deployer key may not add ${layer} to the stack ${stack}, because it could then reach app ${owner.layer}; have an operator deploy the first release in that stack`,
+  )
 }

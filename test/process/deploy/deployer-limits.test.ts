@@ -297,6 +297,19 @@ test('a deployer can list and use only its own secrets', async () => {
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
 }, 120_000)
 
+test("a deployer's release that enters another app's stack is refused before any host sees it", async () => {
+  expect((await daemon.ctl('deploy', writeApp(join(box.dir, 'shop-db'), 'shop-db', 'hello'))).code).toBe(0)
+  // The unknown key keeps a host from setting up the network, should the plan get through.
+  const run = { command: 'true', network: 'private', unknown: true }
+  const image = await upload(remote, { version: 'neighbour' }, { run })
+  await endorse(remote, image)
+  const refused = refusal('unauthorized', /may not add shop to the stack shop, .* app shop-db/)
+  await expect(remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))).rejects.toEqual(refused)
+  const { kind, release } = await remote.call('GET /v1/manifests/:digest', { params: { digest: image } })
+  const question = { params: web, query: {}, body: { layer: 'shop', kind, release } }
+  await expect(remote.stream('POST /v1/rollouts/:group/preflight', question, ignore)).rejects.toEqual(refused)
+})
+
 test('a deployer key removed from the policy loses access, but new hosts still get its last release', async () => {
   const image = await upload(remote, { version: 'last' })
   await endorse(remote, image)
