@@ -8,7 +8,7 @@ import { cellsOf, checksSection, example, KEY_HEADS, keyNamed, keysExcept, keyTa
 
 const SOURCES: readonly string[] = [
   `\
-Every setting but \`layers\`, \`network\`, \`services\` and \`promises\` is also a flag and an environment variable. A flag wins over a
+Every setting but \`layers\`, \`services\`, \`promises\` and \`network\` is also a flag and an environment variable. A flag wins over a
 variable, a variable over a file, and a later file over an earlier one. Lists and maps are not merged. For several items,
 repeat the flag, or separate them with commas in the variable (event handlers with newlines). The daemon refuses to
 override \`dataDir\`, because the directory holds the node's identity.`,
@@ -38,7 +38,7 @@ export function fleetdYamlPage(): string {
     ...SOURCES,
     ...Object.entries(OPTIONS).flatMap(([heading, options]) => [`## ${heading}`, optionTable(options, keys)]),
     ...layerSections(keyNamed(keys, 'layers')),
-    ...['network', 'services', 'promises'].flatMap(name => [`## ${name}`, keyTable([keyNamed(keys, name)])]),
+    ...['services', 'promises', 'network'].flatMap(name => [`## ${name}`, keyTable([keyNamed(keys, name)])]),
     '## Editor support',
     ...EDITORS,
   ])

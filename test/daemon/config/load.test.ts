@@ -204,7 +204,8 @@ describe('configuration sources', () => {
       zoneDownloadLimit: { ship: '64KiB' },
       zoneBudget: '500MiB/24h',
     }
-    const expected = { ...wanted, interface: [], layers: {}, services: {}, promises: {}, api: wanted.api }
+    const network = { range: '10.48.0.0/12' }
+    const expected = { ...wanted, interface: [], layers: {}, services: {}, promises: {}, network, api: wanted.api }
     expect(await load(argv)).toEqual(expected)
     expect(await load([], env)).toEqual(expected)
     expect(await load(['--config', file('all.yaml', JSON.stringify(written))])).toEqual(expected)
