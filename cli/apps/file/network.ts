@@ -1,5 +1,5 @@
 // The keys of a deploy file that put an app on the private network.
-import { type RunSettings, settings } from '../../../protocol/index.ts'
+import { LIMITS, type RunSettings, settings } from '../../../protocol/index.ts'
 
 interface Named {
   readonly name: string
@@ -16,6 +16,10 @@ export const networkOf = ({ stack, run }: Omit<File, 'name'>): NonNullable<RunSe
   run?.network ?? (stack === undefined ? 'host' : 'private')
 
 export function networkProblems(file: File): { path: PropertyKey[]; message: string }[] {
+  if (file.stack !== undefined && fullName(file).length > LIMITS.name) {
+    const message = `the app is called ${fullName(file)}, but may have at most ${LIMITS.name} characters; shorten name or stack`
+    return [{ path: ['name'], message }]
+  }
   const app = file.layer ?? fullName(file)
   if (networkOf(file) === 'private') {
     const path = [file.layer === undefined ? 'name' : 'layer']

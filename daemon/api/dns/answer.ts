@@ -123,7 +123,7 @@ function ofLabels(asked: string, lookup: Lookup): DnsResult {
 
 /** Answers `APP.STACK.stack`, `instances.APP.STACK.stack` and `10-48-1-18.instance`. */
 function ofPrivateName(labels: string, { question: { name, type }, names }: Lookup): DnsResult {
-  const own = below('instance', labels)?.replaceAll('-', '.')
+  const own = /^([\d-]+)\.instance$/.exec(labels)?.[1]?.replaceAll('-', '.')
   const found = names?.lookUp(labels.replace(/^instances\.(?=.+\..+\.stack$)/, ''))
   const isList = labels.split('.').length === 4
   const addresses =
