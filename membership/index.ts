@@ -40,4 +40,5 @@ export type {
   SelfReport,
   VerifiedStatement,
 } from './state/types.ts'
+export { changedRecord } from './sync/local-node.ts'
 export { createTokenBucket, type TokenBucket } from './token-bucket.ts'

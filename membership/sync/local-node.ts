@@ -28,6 +28,10 @@ const RECORD_INTERVAL_MS = 200
  */
 const DUPLICATED_FOR_MS = 3 * 60_000
 
+/** A field that is changed to undefined is removed, since peers reject a record that contains that value. */
+export const changedRecord = (record: SelfRecord, change: Partial<SelfRecord>): SelfRecord =>
+  Object.fromEntries(Object.entries({ ...record, ...change }).filter(([, value]) => value !== undefined)) as SelfRecord
+
 /** This node's own record, health report and incarnation, and when to sign new ones. */
 export interface LocalNode {
   readonly record: SelfRecord
@@ -95,7 +99,7 @@ export function createLocalNode(
     seq: 0,
     leaving: false,
     change(now, change) {
-      localNode.record = { ...localNode.record, ...change }
+      localNode.record = changedRecord(localNode.record, change)
       dueRecord(now)
     },
     setHealthReport(now, next) {

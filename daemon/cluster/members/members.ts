@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import {
+  changedRecord,
   createMembership,
   decodeGossip,
   type MemberEvent,
@@ -138,7 +139,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const withinRateLimit = createAuthorRateLimiter(GOSSIP_RATE)
 
   const changeRecord = (change: Partial<SelfRecord>): void => {
-    const next = { ...own, ...change }
+    const next = changedRecord(own, change)
     if (change.tags !== undefined) assertHostTags(change.tags)
     // Validate the new record first. If it were too large or had tags that the invite forbids, peers would reject it,
     // and this node could no longer refute suspicions.
