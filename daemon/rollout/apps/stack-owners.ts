@@ -15,8 +15,9 @@ function stackOf(app: string, runnable: Runnable | undefined): string | undefine
 }
 
 /**
- * Throws `unauthorized` if a deployer's release would add its app to a stack that is named like an app that the key
- * does not cover. That app's network does not matter, because an operator may move it into the stack later.
+ * Throws `unauthorized` if a deployer's release would add its app to a stack that other apps are in, or that an operator
+ * may put them in later. That leaves the stack that is named after the app, unless an app that the key does not cover
+ * is named after it too.
  */
 export async function assertMayJoinStack(
   next: Runnable,
@@ -35,12 +36,13 @@ export async function assertMayJoinStack(
     )
   const apps = appsOf(value).filter(app => app.layer === stack || app.layer.startsWith(`${stack}-`))
   const owner = apps.find(app => app.layer !== layer && !deployer.deploys(app.layer))
-  if (owner === undefined) return
+  if (owner === undefined && stack === layer) return
   // The target is an operator's release, or passed this check when its plan was submitted.
   const target = apps.find(app => app.layer === layer)?.target
   if (target != null && stackOf(layer, (await manifest(target.image, signal))?.release) === stack) return
+  const exposed = owner === undefined ? "the stack's future apps" : `app ${owner.layer}`
   throw new FleetError(
     'unauthorized',
-    `a deployer key may not add ${layer} to the stack ${stack}, because it could then reach app ${owner.layer}; have an operator deploy the first release in that stack`,
+    `a deployer key may not add ${layer} to the stack ${stack}, because it could then reach ${exposed}; have an operator deploy the first release in that stack`,
   )
 }

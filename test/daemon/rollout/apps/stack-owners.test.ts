@@ -44,13 +44,15 @@ test.each<[string, Image, Record<string, Image | null>, string]>([
 
 test.each<[string, Image, Record<string, Image> | undefined, Image?]>([
   ["keep the host's network", 'host', undefined],
-  ['start a stack', 'billing', { shop: 'alone', billings: 'alone' }],
-  ["enter a stack with the key's other app", 'billing', { 'billing-mail': 'billing' }],
   ['give its app a stack of its own', 'alone', { billing: 'alone', 'billing-db': 'billing' }],
   ["stay in the stack of its app's target", 'billing', { billing: 'alone', 'billing-reports': 'billing' }],
   ['stay in the stack that its app is in on this host', 'billing', undefined, 'billing'],
 ])('a deployer may %s', async (_title, image, targets, current) => {
   await expect(deploy(image, targets, current)).resolves.toBeUndefined()
+})
+
+test('a deployer may not start a shared stack, since an operator may add a database to it later', async () => {
+  await expect(deploy('billing', { shop: 'alone' })).rejects.toThrow("reach the stack's future apps")
 })
 
 test('a deployer must wait until the ledger is known', async () => {
