@@ -16,6 +16,7 @@ import { type Host, logIn } from './host.ts'
 import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } from './join.ts'
 import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
 import { enableResolver } from './resolver.ts'
+import { type EngineName, installNetworkTools } from './software.ts'
 
 /**
  * The maximum number of concurrent logins or uploads. By default, sshd (such as on a shared bastion) starts dropping
@@ -31,6 +32,7 @@ interface Options {
   readonly package?: readonly string[]
   readonly newFleet?: string
   readonly resolver?: boolean
+  readonly engine?: EngineName
 }
 
 /** The state of one `host add` invocation. */
@@ -207,13 +209,14 @@ async function operatorKey(context: Context, { id, client }: Fleet): Promise<Key
 
 /** Installs and starts the daemon. An existing member keeps its version, because upgrading it requires a rollout. */
 async function prepare(job: Job, { host, info: before }: Candidate, fleet: string | undefined): Promise<Info> {
-  const { name } = job.options
+  const { name, engine } = job.options
+  const say = (text: string): void => printStep(job, `${host.name}: ${text}`)
   let info = before
   const deb = packageFor(job.packages, host.architecture)
   const differs = deb !== undefined && (host.installed === undefined || deb.version !== host.installed)
   if (differs && info?.fleet == null) {
     printStep(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
-    await host.install(deb, text => printStep(job, `${host.name}: ${text}`))
+    await host.install(deb, say)
     info = undefined
   } else if (differs && deb.version !== undefined && info?.fleet === fleet)
     printStep(job, `${host.name}: keeping fleetd ${host.installed}; to upgrade a member, use "fleetctl upgrade"`)
@@ -225,6 +228,8 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
       `no fleet was created because the host's existing data directory belongs to fleet ${short(info.fleet)}; if you run the command again, it will use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
+  if (engine !== undefined) await host.installEngine(engine, say)
+  if (info.fleet === null || engine !== undefined) await installNetworkTools(job.context, host, say)
   // Enable the DNS resolver before the host joins, so that even the first containers on the host use the resolver.
   // Existing members are left unchanged.
   if (info.fleet === null && job.options.resolver !== false) await enableResolver(job.context, host)

@@ -1,4 +1,4 @@
-import { collect, countOrShare, duration, pair, reason } from '../input/values.ts'
+import { collect, countOrShare, duration, oneOf, pair, reason } from '../input/values.ts'
 import type { Group, Spec } from '../spec.ts'
 
 export const HOST: Group = {
@@ -19,13 +19,18 @@ export const HOST: Group = {
           parse: collect,
         },
         {
+          flags: '--engine <engine>',
+          help: 'install podman or docker on the hosts that have neither, including existing members',
+          parse: oneOf('podman', 'docker'),
+        },
+        {
           flags: '--no-resolver',
           help: "do not configure the hosts' DNS resolver; they then cannot resolve names under .fleet",
         },
         { flags: '--new-fleet <context>', help: 'create another fleet, and save it as a context with this name' },
       ],
       example: `fleetctl host add root@alpha root@beta admin@192.0.2.12:2222 --group web
-    non-root users need passwordless sudo; hosts that are already members are left unchanged`,
+    non-root users need passwordless sudo; hosts that are already members are left unchanged, except by --engine`,
       load: async () => (await import('./index.ts')).add,
     },
   ],

@@ -4,10 +4,19 @@ import { WHEN_FREE } from './dpkg-lock.ts'
 const NEEDS = 'fleetctl-needs'
 const NEEDS_LINE = new RegExp(`${NEEDS} (.{1,400})$`)
 const KEEP_CONFIGURATION = ['--force-confdef', '--force-confold']
-const APT_INSTALL = [
-  'apt_get install --no-install-recommends --no-remove --fix-broken --allow-downgrades',
+export const APT_OPTIONS: string = [
+  '--no-install-recommends --no-remove',
   ...KEEP_CONFIGURATION.map(flag => `-o Dpkg::Options::=${flag}`),
 ].join(' ')
+const APT_INSTALL = `apt_get install ${APT_OPTIONS} --fix-broken --allow-downgrades`
+
+/** Defines the shell functions `when_free`, `apt_get` and `apt_errors`, which prints the causes of apt's last failure. */
+export const APT = `${WHEN_FREE}
+apt_get() { apt-get --quiet --yes "$@" >&2; }
+apt_errors() {
+  printf '%s\\n' "$errors" |
+    sed -nE '/held broken packages/d; /^E: |^W: Failed to fetch|Depends: /p; /will be REMOVED/{N;s/\\n +/ /p}' | head -n 4
+}`
 
 /** Defines the shell function `unmet_dependencies FILE`, which prints one on each line. */
 const UNMET_DEPENDENCIES = `
@@ -26,12 +35,7 @@ unmet_dependencies() {
  * Defines the shell function `install_package FILE`. It uses apt only if a dependency is missing, so that other hosts
  * need neither a mirror nor a working apt. apt downloads everything before it changes anything.
  */
-export const INSTALL_PACKAGE = `${WHEN_FREE}${UNMET_DEPENDENCIES}
-apt_get() { apt-get --quiet --yes "$@" >&2; }
-apt_errors() {
-  printf '%s\\n' "$errors" |
-    sed -nE '/held broken packages/d; /^E: |^W: Failed to fetch|Depends: /p; /will be REMOVED/{N;s/\\n +/ /p}' | head -n 4
-}
+export const INSTALL_PACKAGE = `${APT}${UNMET_DEPENDENCIES}
 install_package() {
   export DEBIAN_FRONTEND=noninteractive
   needs=$(unmet_dependencies "$1" | paste -s -d , - | sed 's/,/, /g')

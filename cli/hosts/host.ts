@@ -16,6 +16,7 @@ import { LOCK_TIMEOUT_S, lockReporter } from './dpkg-lock.ts'
 import type { DebianPackage } from './packages.ts'
 import { ENABLE_RESOLVER } from './resolver.ts'
 import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
+import { type EngineName, INSTALL_ENGINE, INSTALL_NETWORK_TOOLS, stepReporter } from './software.ts'
 
 /** A host that fleetctl is logged in to. All its operations share one SSH connection. */
 export interface Host {
@@ -28,6 +29,9 @@ export interface Host {
   readonly client: ApiClient
   /** Uploads and installs the package. `say` reports missing dependencies, and waits for dpkg's lock. */
   install(deb: DebianPackage, say: (text: string) => void): Promise<void>
+  installNetworkTools(say: (text: string) => void): Promise<void>
+  /** Does nothing if the host has either engine. */
+  installEngine(engine: EngineName, say: (text: string) => void): Promise<void>
   /** Starts the daemon if it is not already running, and waits until it responds. */
   start(): Promise<Info>
   /** Restarts the daemon with another node name. */
@@ -68,6 +72,8 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
       if (error !== undefined) throw error
     }
+    const runApt = (script: string, say: (text: string) => void, ...args: string[]): Promise<void> =>
+      run(script, [`${LOCK_TIMEOUT_S}`, ...args], undefined, [lockReporter(say), stepReporter(say)])
     return {
       name: nameOf(target),
       architecture,
@@ -79,6 +85,8 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
           lockReporter(say),
           dependencyReporter(say),
         ]),
+      installNetworkTools: say => runApt(INSTALL_NETWORK_TOOLS, say),
+      installEngine: (engine, say) => runApt(INSTALL_ENGINE, say, engine),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
       enableResolver: () => run(ENABLE_RESOLVER, []),

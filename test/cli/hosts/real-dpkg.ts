@@ -26,6 +26,7 @@ export async function hostWithDpkg() {
     dpkg: `/usr/bin/dpkg --root=${system} --log=/dev/null --force-not-root,bad-path "$@" || ${noteRefusal}`,
     'dpkg-query': `exec /usr/bin/dpkg-query --admindir=${system}/var/lib/dpkg "$@"`,
     'apt-get': `APT_CONFIG=${root}/apt.conf /usr/bin/apt-get "$@" || ${noteRefusal}`,
+    'apt-cache': `APT_CONFIG=${root}/apt.conf exec /usr/bin/apt-cache "$@"`,
   }
   rmSync(join(bin, 'dpkg-deb'))
   for (const [name, script] of Object.entries(programs))
