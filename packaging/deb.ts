@@ -44,6 +44,7 @@ function writeSystemFiles(tree: string, runtime: Runtime | undefined): void {
     symlinkSync(`../lib/fleetd/${basename(path)}`, join(tree, 'usr/bin', program))
   for (const unit of ['fleetd.service', 'fleetd-programs.service', 'fleetd-resolver.service'])
     put(tree, `usr/lib/systemd/system/${unit}`, readFileSync(source(unit)))
+  put(tree, 'usr/lib/tmpfiles.d/fleetd.conf', readFileSync(source('fleetd.tmpfiles')))
   put(tree, 'etc/fleetd/fleetd.yaml', readFileSync(source('fleetd.yaml')))
   if (existsSync(source('share'))) cpSync(source('share'), join(tree, 'usr/share/fleetd'), { recursive: true })
   put(tree, 'usr/share/man/man1/fleetctl.1.gz', gzipSync(fleetctl(), { level: 9 }))
@@ -66,10 +67,11 @@ function writeControl(tree: string, version: string, architecture: Architecture,
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
-    // Only deployers' programs need nftables, and apt fails on a host without a mirror if it is recommended.
+    // Only suggest the network tools, which `host add` installs. If they were required or recommended, apt would fail
+    // on a host without a mirror, and would install the kernel that wireguard-tools recommends.
     // List nodejs, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs as a
     // dependency, and apps may rely on it.
-    `Suggests: ${runtime === undefined ? '' : 'nodejs, '}nftables`,
+    `Suggests: ${runtime === undefined ? '' : 'nodejs, '}nftables, iproute2, wireguard-tools, wireguard-go`,
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',
     ' images to each other in verified chunks, and roll them out a few hosts at a',

@@ -79,12 +79,12 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
       expect(existsSync(inside(`usr/share/${file}`)), file).toBe(true)
   })
 
-  test('the unit passes systemd-analyze verify, and has nine capabilities and an exposure score below 3.6', () => {
+  test('the unit passes systemd-analyze verify, and has ten capabilities and an exposure score below 3.6', () => {
     expect(debian.run('systemd-analyze', 'verify', '--man=no', 'fleetd.service')).toBe('')
     const { output } = debian.attempt('systemd-analyze', 'security', '--no-pager', 'fleetd.service')
     expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.6)
     expect(unitProperty(debian, 'CapabilityBoundingSet').replaceAll('cap_', '')).toBe(
-      'chown dac_override fowner kill setgid setuid net_bind_service net_admin sys_ptrace',
+      'chown dac_override fowner kill setgid setuid net_bind_service net_admin net_raw sys_ptrace',
     )
   })
 

@@ -18,10 +18,10 @@ export function installDeb(debian: Debian, file: string, ...flags: string[]): vo
 }
 
 /**
- * Installs Debian packages in the guest. The host's apt downloads them, because the guest has no network. It leaves out
- * recommended packages: Docker's include AppArmor, which would load profiles into this machine's kernel.
+ * Puts Debian packages into the guest's apt cache. The host's apt downloads them, because the guest has no network. It
+ * leaves out recommended packages: Docker's include AppArmor, which would load profiles into this machine's kernel.
  */
-export function installFromMirror(debian: Debian, ...packages: string[]): void {
+export function downloadFromMirror(debian: Debian, ...packages: string[]): void {
   const settings = [
     `Dir::State "${debian.root}/var/lib/apt";`,
     `Dir::State::status "${debian.root}/var/lib/dpkg/status";`,
@@ -37,11 +37,15 @@ export function installFromMirror(debian: Debian, ...packages: string[]): void {
     execFileSync('apt-get', ['-c', join(debian.root, 'root/apt.conf'), '-qq', ...args], { stdio: 'pipe' })
   apt('update')
   apt('install', '--download-only', '--no-install-recommends', ...packages)
+}
+
+export function installFromMirror(debian: Debian, ...packages: string[]): void {
+  downloadFromMirror(debian, ...packages)
   debian.run('apt-get', '-qq', 'install', '--no-download', '--no-install-recommends', ...packages)
 }
 
 /** The only settings of podman that differ from its defaults. Docker needs none. */
-const CONTAINERS_CONF = `[containers]
+export const CONTAINERS_CONF = `[containers]
 # The guest has no cgroup controllers.
 pids_limit = 0
 [engine]

@@ -1,0 +1,233 @@
+import { execFileSync } from 'node:child_process'
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
+import { busyboxImage, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
+import {
+  CONTAINERS_CONF,
+  daemonPid,
+  downloadFromMirror,
+  installFromMirror,
+  put,
+  SET_MODE,
+  served,
+  unitProperty,
+} from './debian-host.ts'
+
+// Runs the private network under the package's unit, on two Debian hosts: alpha with podman and ufw, and beta with
+// Docker. Each test depends on the state left by the previous test.
+
+const [ALPHA, BETA] = ['192.0.2.11', '192.0.2.12']
+const TOOLS = ['nftables', 'iproute2', 'wireguard-tools', 'wireguard-go']
+const SOON = { timeout: 30_000, interval: 250 }
+const OUR_RULE = '-m mark --mark 0x1000000/0x1000000 -j ACCEPT'
+const OURS = /fleetd|proto 194|0x1000000|\b10\.(4[89]|5\d|6[0-3])\.\d+\.\d+/
+const DOCKERS_OWN = /^-A DOCKER /
+const AS_NOBODY = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-groups']
+
+const OTHER_VPN = `systemd-run --unit=vpn wireguard-go --foreground wg0
+  until wg show wg0; do sleep 0.1; done
+  ip link set wg0 up; ip route add 172.30.0.0/16 dev wg0; ip address add 172.31.0.1/32 dev lo; nft add table ip vpn`
+
+const NETWORK_STATE = `ip -br link; ip -4 -o address; ip -4 route; nft list tables; iptables-nft -S; iptables-legacy -S
+  ls /run/wireguard; grep -l 1 /proc/sys/net/ipv4/conf/*/route_localnet | sed 's/^/fleetd /'
+  for engine in podman docker; do $engine network ls; $engine ps --all; done 2>/dev/null`
+
+const networkState = (host: Debian): string => host.attempt('sh', '-c', NETWORK_STATE).output
+const leftovers = (host: Debian): string[] =>
+  networkState(host)
+    .split('\n')
+    .filter(line => OURS.test(line))
+
+/** Runs a command among the daemon's mounts. */
+const inSandbox = (host: Debian, ...command: string[]): string =>
+  host.attempt('nsenter', '--mount', `--target=${daemonPid(host)}`, ...command).output
+
+const get = (host: Debian, url: string): string =>
+  host.attempt('timeout', '2', '/root/busybox', 'wget', '-qO-', url).output
+
+describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on Debian', { timeout: 400_000 }, () => {
+  const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
+  let alpha: Debian
+  let beta: Debian
+
+  const hostAdd = (address: string, engine: string): Promise<string> =>
+    alpha.shell(`laptop/usr/bin/fleetctl host add root@${address} --package new.deb --engine ${engine}`)
+  const fromAlpha = (): string => get(alpha, 'http://on-beta.shop.stack.fleet:3000/')
+
+  /** Deploys a container that takes no notice of SIGTERM, and so outlives a daemon that has been killed. */
+  async function deployContainer(host: string): Promise<void> {
+    const name = `on-${host}`
+    const Cmd = ['sh', '-c', 'httpd -f -p 3000 -h /www & wait']
+    put(alpha, `root/${name}/image.tar`, await tarOf(await busyboxImage({ 'www/index.html': name }, { Cmd })))
+    const run = { network: 'private', ports: ['8080:3000'], services: { [name]: { port: 3000 } }, stopTimeout: '1s' }
+    const file = { name, stack: 'shop', source: 'oci-archive:image.tar', placement: { hosts: [host] }, run }
+    put(alpha, `root/${name}/deploy.yaml`, stringify({ ...file, rollout: { minHealthy: '1s', deadline: '60s' } }))
+    await alpha.shell(`fleetctl deploy ${name}`)
+  }
+
+  beforeAll(async () => {
+    const deb = await makeDeb({ version: '1.0.0', architecture: ownArchitecture(), out })
+    alpha = await bootDebian()
+    beta = await bootDebian()
+    const onLan = (host: Debian, script: string) =>
+      execFileSync('nsenter', ['-t', host.pid(), '-n', 'sh', '-ec', script])
+    onLan(alpha, `ip link add eth0 type veth peer name eth0 netns ${beta.pid()}`)
+    await alpha.shell('ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519')
+    for (const [host, name, address] of [
+      [alpha, 'alpha', ALPHA],
+      [beta, 'beta', BETA],
+    ] as const) {
+      onLan(host, `ip address add ${address}/24 dev eth0; ip link set eth0 up`)
+      host.run('sh', '-ec', `hostname ${name}; mkdir /dev/net; mknod -m 666 /dev/net/tun c 10 200`)
+      put(host, 'etc/resolv.conf', 'nameserver 127.0.0.153\n')
+      put(host, 'etc/apt/apt.conf.d/offline', 'Acquire::Retries "0";\n')
+      put(host, 'root/.ssh/authorized_keys', readFileSync(join(alpha.root, 'root/.ssh/id_ed25519.pub')))
+      copyFileSync('/usr/bin/busybox', join(host.root, 'root/busybox'))
+      copyFileSync(deb, join(host.root, 'root/new.deb'))
+    }
+    await alpha.shell(`ssh-keyscan -t ed25519 ${ALPHA} ${BETA} >.ssh/known_hosts; dpkg-deb -x new.deb laptop`)
+    put(alpha, 'etc/containers/containers.conf', CONTAINERS_CONF)
+    // With the systemd of Debian 12, ProtectSystem=strict leaves /run writable. The unit must not rely on that.
+    put(beta, 'etc/systemd/system/fleetd.service.d/run.conf', '[Service]\nReadOnlyPaths=/run\n')
+    installFromMirror(alpha, 'runc', 'ufw')
+    downloadFromMirror(alpha, ...TOOLS, 'podman', 'netavark', 'catatonit')
+    downloadFromMirror(beta, ...TOOLS, 'docker.io')
+  }, 900_000)
+  afterAll(async () => {
+    await alpha?.close()
+    await beta?.close()
+    rmSync(out, { recursive: true, force: true })
+  }, 120_000)
+
+  test('apt installs no kernel with the package, and needs no mirror for it', () => {
+    const { output } = beta.attempt('apt-get', '--simulate', 'install', '/root/new.deb')
+    expect(output.match(/^Inst \S+/gm)).toEqual(['Inst fleetd'])
+    expect(beta.run('dpkg-deb', '--field', '/root/new.deb', 'Suggests')).toContain(TOOLS.join(', '))
+  })
+
+  test('host add installs the network tools and the chosen engine, but no kernel', async () => {
+    await hostAdd(ALPHA, 'podman')
+    await hostAdd(BETA, 'docker')
+    await alpha.shell('fleetctl context use local')
+    for (const [host, engine] of [
+      [alpha, 'podman'],
+      [beta, 'docker'],
+    ] as const) {
+      host.run('sh', '-ec', `nft --version; ip -V; wg --version; iptables --version; ${engine} info`)
+      expect(host.run('dpkg-query', '--show')).not.toMatch(/linux-image|dkms/)
+      // This unit would flush the rules of every other program.
+      expect(host.attempt('systemctl', 'is-enabled', 'nftables').output).toBe('disabled\n')
+    }
+  })
+
+  test('containers are reached over the tunnel and on 127.0.0.1, beside ufw, Docker and another VPN', async () => {
+    installFromMirror(alpha, 'wireguard-go')
+    await alpha.shell(`${OTHER_VPN}; ufw logging off; ufw allow 22/tcp; ufw allow 7946/tcp; ufw --force enable`)
+    await deployContainer('alpha')
+    await deployContainer('beta')
+    await expect.poll(fromAlpha, SOON).toBe('on-beta')
+    await expect.poll(() => get(beta, 'http://on-alpha.shop.stack.fleet:3000/'), SOON).toBe('on-alpha')
+    await expect.poll(() => [served(alpha, 8080), served(beta, 8080)], SOON).toEqual(['on-alpha', 'on-beta'])
+    for (const host of [alpha, beta])
+      expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
+  })
+
+  test('the daemon can change no other kernel settings, and apps can use none of what it has gained', () => {
+    const writable = ['net/ipv4/conf/lo/route_localnet', 'net/ipv4/ip_forward', 'net/ipv6/conf/lo/mtu', 'kernel/panic']
+    const canWrite = (...user: string[]): string[] =>
+      [
+        ...writable.map(name => `/proc/sys/${name}`),
+        '/dev/net/tun',
+        '/run/wireguard',
+        '/run',
+        '/run/xtables.lock',
+      ].filter(path => inSandbox(beta, ...user, 'sh', '-c', `! /usr/bin/test -w ${path} || echo yes`) === 'yes\n')
+    expect(canWrite()).toEqual(['/proc/sys/net/ipv4/conf/lo/route_localnet', '/dev/net/tun', '/run/wireguard'])
+    expect(canWrite(...AS_NOBODY)).toEqual([])
+  })
+
+  test("the daemon adds its rule with iptables' legacy variant too", async () => {
+    beta.run('sh', '-ec', 'iptables-legacy -A INPUT -p tcp --dport 9 -j DROP; rm /run/xtables.lock')
+    // As at boot.
+    beta.run('systemd-tmpfiles', '--create', '--prefix=/run')
+    beta.run('update-alternatives', '--set', 'iptables', '/usr/sbin/iptables-legacy')
+    try {
+      // Unlike iptables, this creates no lock file.
+      await expect.poll(() => beta.run('iptables-legacy-save'), SOON).toContain(`-A INPUT ${OUR_RULE}`)
+    } finally {
+      beta.run('update-alternatives', '--auto', 'iptables')
+    }
+  })
+
+  test('a restart and an upgrade remove nothing', async () => {
+    const identities = (): string => beta.run('sh', '-ec', 'ip -o link; ip -4 route; docker ps --quiet; iptables -S')
+    const before = identities()
+    expect(before).toMatch(/fleetd-wg.*proto 194.*0x1000000/s)
+    for (const command of ['systemctl stop fleetd', 'systemctl start fleetd', 'dpkg -i new.deb']) {
+      await beta.shell(command)
+      expect(identities(), command).toBe(before)
+      expect(beta.run('nft', 'list', 'tables')).toContain('table ip fleetd')
+    }
+    await expect.poll(fromAlpha, SOON).toBe('on-beta')
+  })
+
+  test("removal after a crash stops fleetd's containers, and leaves what belongs to others", async () => {
+    const image = alpha.run('podman', 'ps', '--format={{.Image}}').trim()
+    const network = alpha.run('podman', 'ps', '--format={{.Networks}}').trim()
+    await alpha.shell(`podman run --detach --name=visitor --network=${network} --stop-timeout=0 ${image}
+      nft add table inet fleetd; systemctl stop fleetd`)
+    await alpha.shell('dpkg --remove fleetd')
+    expect(alpha.run('podman', 'ps', '--format={{.Names}}')).toBe('visitor\n')
+    alpha.run('podman', 'rm', '--force', 'visitor')
+    expect(leftovers(alpha)).toEqual([])
+    for (const other of ['172.30.0.0/16 dev wg0', '172.31.0.1/32', 'table ip vpn', 'wg0.sock', '-P INPUT DROP'])
+      expect(networkState(alpha)).toContain(other)
+  })
+
+  test('a reinstalled package brings the network back, and removing it from a running daemon leaves nothing', async () => {
+    await alpha.shell('dpkg -i new.deb; /usr/share/fleetd/set-resolver on')
+    await expect.poll(fromAlpha, SOON).toBe('on-beta')
+    await expect.poll(() => get(beta, 'http://on-alpha.shop.stack.fleet:3000/'), SOON).toBe('on-alpha')
+    await alpha.shell('dpkg --remove fleetd')
+    expect(leftovers(alpha)).toEqual([])
+  })
+
+  test('removal cuts off the containers of an engine that does not answer, and a purge removes them', async () => {
+    const address = beta
+      .run(
+        'sh',
+        '-ec',
+        'docker inspect --format "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}" $(docker ps -q)',
+      )
+      .trim()
+    put(beta, 'etc/docker/daemon.json', '{ "live-restore": true }')
+    beta.run('systemctl', 'reload', 'docker')
+    await expect.poll(() => beta.run('docker', 'info'), SOON).toContain('Live Restore Enabled: true')
+    await beta.shell('systemctl stop fleetd; systemctl stop docker.socket docker')
+    expect(get(beta, `http://${address}:3000/`)).toBe('on-beta')
+    expect(await beta.shell('dpkg --remove fleetd')).toContain('cannot list the networks of docker')
+    expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
+    expect(leftovers(beta).filter(line => !DOCKERS_OWN.test(line))).toEqual([])
+    beta.run('ip', 'link', 'show', 'docker0')
+    await beta.shell('systemctl start docker')
+    expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
+    await beta.shell('dpkg --purge fleetd')
+    expect(leftovers(beta)).toEqual([])
+    expect(beta.run('iptables', '-S', 'FORWARD')).toContain('-j DOCKER-USER')
+  })
+
+  test('the unprivileged mode gains nothing, and the unconfined mode loses nothing', async () => {
+    const properties = (...names: string[]): string[] => names.map(name => unitProperty(beta, name))
+    await beta.shell(`dpkg -i new.deb; ${SET_MODE} unconfined`)
+    expect(properties('DeviceAllow', 'BindPaths', 'TemporaryFileSystem')).toEqual(['', '', ''])
+    beta.run(SET_MODE, 'unprivileged')
+    expect(properties('CapabilityBoundingSet', 'BindPaths', 'ReadWritePaths')).toEqual(['', '', '/tmp /var/tmp'])
+    expect(inSandbox(beta, 'ls', '/dev/net')).toContain('No such file')
+  })
+})
