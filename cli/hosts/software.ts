@@ -45,7 +45,7 @@ install_named $missing`
 /**
  * Installs the engine $2, unless the host has either engine. Left to itself, apt gives podman the CNI plugins, which
  * refuse the addresses that fleetd chooses. netavark needs iptables, and --init needs catatonit. From Debian 13 on,
- * Docker's client is a separate package.
+ * podman's package does not start its socket, and Docker's client is a separate package.
  */
 export const INSTALL_ENGINE = `${FUNCTIONS}
 for engine in "$2" podman docker; do
@@ -56,6 +56,7 @@ done
 update_lists
 if [ "$2" = podman ]; then
   install_named podman netavark iptables catatonit
+  systemctl start podman.socket
 else
   install_named docker.io $(apt-cache show docker-cli 2>/dev/null | sed -n '1s/^Package: //p')
 fi`

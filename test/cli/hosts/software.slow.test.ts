@@ -1,4 +1,4 @@
-import { copyFileSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { ROOT } from '../../../packaging/project.ts'
@@ -86,9 +86,11 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     expect(host.others()).toEqual(['docker.io', ...TOOLS])
   })
 
-  test('--engine podman installs podman with the programs that its networks need', async () => {
+  test('--engine podman installs podman with the programs that its networks need, and starts its socket', async () => {
     const host = await bareHost()
+    host.giveProgram('systemctl', 'echo "$*" >>"$ROOT/units"')
     const { code, stderr } = await host.add('--engine', 'podman')
+    expect(readFileSync(join(host.root, 'units'), 'utf8'), stderr).toContain('start podman.socket')
     expect([code, host.others()], stderr).toEqual([0, [...TOOLS, 'podman', 'netavark', 'iptables', 'catatonit'].sort()])
   })
 
