@@ -60,14 +60,22 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     alpha.shell(`laptop/usr/bin/fleetctl host add root@${address} --package new.deb --engine ${engine}`)
   const fromAlpha = (): string => get(alpha, 'http://on-beta.shop.stack.fleet:3000/')
 
-  /** Deploys a container that takes no notice of SIGTERM, and so outlives a daemon that has been killed. */
+  /** Deploys a container that ignores SIGTERM, and so outlives a removal while the daemon is stopped. */
   async function deployContainer(host: string): Promise<void> {
     const name = `on-${host}`
     const Cmd = ['sh', '-c', 'httpd -f -p 3000 -h /www & wait']
     put(alpha, `root/${name}/image.tar`, await tarOf(await busyboxImage({ 'www/index.html': name }, { Cmd })))
-    const run = { network: 'private', ports: ['8080:3000'], services: { [name]: { port: 3000 } }, stopTimeout: '1s' }
+    const run = {
+      network: 'private',
+      ports: ['8080:3000'],
+      services: { [name]: { port: 3000 } },
+      checks: [{ tcp: 3000, interval: '1s' }],
+      stopTimeout: '1s',
+    }
     const file = { name, stack: 'shop', source: 'oci-archive:image.tar', placement: { hosts: [host] }, run }
-    put(alpha, `root/${name}/deploy.yaml`, stringify({ ...file, rollout: { minHealthy: '1s', deadline: '60s' } }))
+    // With start-first, fleetd publishes the port instead of the engine.
+    const rollout = { order: 'start-first', minHealthy: '1s', deadline: '60s' }
+    put(alpha, `root/${name}/deploy.yaml`, stringify({ ...file, rollout }))
     await alpha.shell(`fleetctl deploy ${name}`)
   }
 
@@ -177,7 +185,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     await expect.poll(fromAlpha, SOON).toBe('on-beta')
   })
 
-  test("removal after a crash stops fleetd's containers, and leaves what belongs to others", async () => {
+  test("removal while the daemon is stopped removes fleetd's containers, and leaves what belongs to others", async () => {
     const image = alpha.run('podman', 'ps', '--format={{.Image}}').trim()
     const network = alpha.run('podman', 'ps', '--format={{.Networks}}').trim()
     await alpha.shell(`podman run --detach --name=visitor --network=${network} --stop-timeout=0 ${image}
