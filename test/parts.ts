@@ -31,6 +31,7 @@ const FIRST_IN_CI = [
   'docs/guides',
   'docs/stack',
   'packaging/first-fleet',
+  'packaging/private-network',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean =>

@@ -23,7 +23,7 @@ import {
 // Docker. Each test depends on the state left by the previous test.
 
 const [ALPHA, BETA] = ['192.0.2.11', '192.0.2.12']
-const TOOLS = ['nftables', 'iproute2', 'wireguard-tools', 'wireguard-go']
+const TOOLS = ['nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go']
 const SOON = { timeout: 30_000, interval: 250 }
 const OUR_RULE = '-m mark --mark 0x1000000/0x1000000 -j ACCEPT'
 const OURS = /fleetd|proto 194|0x1000000|\b10\.(4[89]|5\d|6[0-3])\.\d+\.\d+/

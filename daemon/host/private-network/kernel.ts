@@ -87,7 +87,7 @@ export class Kernel {
     this.problems.clear()
     await removeWireGuard()
     await applyRouting(undefined)
-    await acceptAdmitted(false)
     await runTool('nft', ['-f', '-'], DELETE_TABLE)
+    await acceptAdmitted(false)
   }
 }

@@ -85,4 +85,7 @@ export const hostAddresses = (): string[] =>
 
 /** Lets connections to a published port on 127.0.0.1 reach the bridge. The rules keep it one-way. */
 export const allowLoopbackTo = (bridge: string): Promise<void> =>
-  writeFile(`/proc/sys/net/ipv4/conf/${bridge}/route_localnet`, '1')
+  writeFile(`/proc/sys/net/ipv4/conf/${bridge}/route_localnet`, '1').catch((cause: Error) => {
+    const remedy = 'install the current fleetd package, whose unit allows this'
+    throw new Error(`cannot publish ports on 127.0.0.1: ${cause.message}; ${remedy}`, { cause })
+  })

@@ -4,7 +4,6 @@ import type { Address, NodeId, PrivateNetworkRecord } from '../../../protocol/in
 import { ipNumber, type Subnet } from '../../../protocol/input/ipv4.ts'
 import { APP_SUBNET_SIZE } from '../drivers/index.ts'
 import { blockOf, isBlockOf } from './addresses.ts'
-import type { PeerFault } from './warnings.ts'
 
 export interface NetworkMember {
   readonly id: NodeId
@@ -15,6 +14,9 @@ export interface NetworkMember {
   readonly network: PrivateNetworkRecord
 }
 
+/** `hidden`: this host has another route to the member's block. `outside`: the block is not in this host's range. */
+export type TopologyFault = 'hidden' | 'outside' | 'same-key'
+
 export interface Topology {
   /** The owner of each block that this host can reach. */
   readonly owners: ReadonlyMap<number, NetworkMember>
@@ -23,7 +25,7 @@ export interface Topology {
   /** The instances that get new connections, by name: `APP.STACK.stack` for those stacks, and `NAME.service`. */
   readonly targets: ReadonlyMap<string, readonly string[]>
   /** The members that this host cannot reach, in whole or in part. */
-  readonly faults: ReadonlyMap<NetworkMember, PeerFault>
+  readonly faults: ReadonlyMap<NetworkMember, TopologyFault>
 }
 
 export interface Viewpoint {
@@ -42,7 +44,7 @@ function ownersOf(
   members: readonly NetworkMember[],
   { range, isHidden, keyHolders }: Viewpoint,
 ): Pick<Topology, 'owners' | 'faults'> {
-  const faults = new Map<NetworkMember, PeerFault>()
+  const faults = new Map<NetworkMember, TopologyFault>()
   const holders = new Map([[self.network.key, self]])
   for (const member of members) {
     const { key } = member.network

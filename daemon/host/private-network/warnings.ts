@@ -1,10 +1,9 @@
 import type { PathFault } from './paths.ts'
-import type { NetworkMember } from './topology.ts'
+import type { NetworkMember, TopologyFault } from './topology.ts'
 
 const MAX_NAMED = 5
 
-/** `hidden`: this host has another route to the member's block. `outside`: the block is not in this host's range. */
-export type PeerFault = PathFault | 'hidden' | 'outside' | 'same-key'
+export type PeerFault = PathFault | TopologyFault
 
 interface Settings {
   readonly port: number

@@ -22,7 +22,7 @@ const OVERHEAD_BYTES = 80
 const ETHERNET_MTU = 1500
 const PKCS8_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex')
 const NO_WIREGUARD =
-  'the kernel has no WireGuard; load its module, or install wireguard-go and give fleetd /dev/net/tun'
+  'the kernel has no WireGuard; load its module, or install wireguard-go and the current fleetd package, whose unit allows /dev/net/tun'
 
 export interface WireGuardPeer {
   readonly key: string

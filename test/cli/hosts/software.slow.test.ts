@@ -5,7 +5,7 @@ import { ROOT } from '../../../packaging/project.ts'
 import { lacks } from '../../support/needs.ts'
 import { hostWithDpkg } from './real-dpkg.ts'
 
-const TOOLS = ['iproute2', 'nftables', 'wireguard-tools']
+const TOOLS = ['conntrack', 'iproute2', 'nftables', 'wireguard-tools']
 const OTHERS = ['wireguard-go', 'podman', 'netavark', 'iptables', 'catatonit', 'docker.io']
 
 /** Creates a host with no container engine, whose kernel has WireGuard and whose mirror has every package. */
@@ -46,7 +46,7 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     const host = await bareHost()
     const { code, stdout, stderr } = await host.add()
     expect([code, host.others()], stderr).toEqual([0, TOOLS])
-    expect(stdout).toContain('alpha: installing nftables iproute2 wireguard-tools with apt')
+    expect(stdout).toContain('alpha: installing nftables conntrack iproute2 wireguard-tools with apt')
   })
 
   test.skipIf(readdirSync('/sys/module').includes('wireguard'))(
@@ -66,7 +66,7 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     expect([code, host.others()], stderr).toEqual([0, []])
     expect(stdout).toContain('1 host ready')
     expect(stderr.replace(/\s+/g, ' ')).toMatch(
-      /alpha cannot run apps on the private network.*Failed to fetch.*apt-get install --no-install-recommends nftables iproute2 wireguard-tools/,
+      /alpha cannot run apps on the private network.*Failed to fetch.*apt-get install --no-install-recommends nftables conntrack iproute2 wireguard-tools/,
     )
   })
 
@@ -81,9 +81,9 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     const host = await bareHost()
     await host.add()
     host.run('dpkg --purge nftables')
-    expect([(await host.add()).code, host.others()]).toEqual([0, ['iproute2', 'wireguard-tools']])
+    expect([(await host.add()).code, host.others()]).toEqual([0, ['conntrack', 'iproute2', 'wireguard-tools']])
     expect((await host.add('--engine', 'docker')).code).toBe(0)
-    expect(host.others()).toEqual(['docker.io', ...TOOLS])
+    expect(host.others()).toEqual(['docker.io', ...TOOLS].sort())
   })
 
   test('--engine podman installs podman with the programs that its networks need, and starts its socket', async () => {
@@ -98,7 +98,7 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     const host = await bareHost()
     host.publish(...host.mirror, host.build('docker-cli', '1'))
     await host.add('--engine', 'docker')
-    expect(host.others()).toEqual(['docker-cli', 'docker.io', ...TOOLS])
+    expect(host.others()).toEqual(['docker-cli', 'docker.io', ...TOOLS].sort())
   })
 
   test('--engine keeps an engine that the host already has', async () => {

@@ -22,7 +22,7 @@ import { readLayout } from './layout.ts'
 import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
-import { ensureNetwork, networkFlags, pruneNetworks } from './networks.ts'
+import { assertCanJoinNetwork, ensureNetwork, networkFlags, pruneNetworks } from './networks.ts'
 import { ContainerProbes, START_CHECK } from './probes.ts'
 import { stopCommandOf } from './stop-command.ts'
 
@@ -71,6 +71,7 @@ export class ContainerRuntime implements Runtime {
     await assertNoDataHidden(mounts, this.data.path)
     await this.ownersFor(workload)?.verifyVolumes(this.hostVolumes(workload))
     this.found = await findEngine(await this.lastEngine())
+    if (workload.run.network === 'private') assertCanJoinNetwork(this.found)
   }
 
   hostVolumes(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {

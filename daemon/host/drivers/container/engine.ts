@@ -19,6 +19,8 @@ export interface Engine {
   readonly isRootless: boolean
   /** Whether podman is used through its socket. */
   readonly isRemote?: boolean
+  /** Whether podman's networks use the CNI plugins instead of netavark. */
+  readonly usesCni?: boolean
   readonly canLimit: { readonly memory: boolean; readonly cpus: boolean }
   readonly cores: number | undefined
   /** The slice for containers, if the engine's default would let systemd stop them early in a shutdown. */

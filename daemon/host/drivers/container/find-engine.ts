@@ -15,6 +15,7 @@ const podmanInfo = z.object({
   host: z.object({
     cpus: z.number().optional(),
     serviceIsRemote: z.boolean().default(false),
+    networkBackend: z.string().optional(),
     cgroupManager: z.string().optional(),
     cgroupVersion: z.string().optional(),
     cgroupControllers: z.array(z.string()).nullish(),
@@ -47,6 +48,7 @@ function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
     version: version.Version,
     isRootless,
     isRemote: host.serviceIsRemote,
+    usesCni: host.networkBackend !== 'netavark',
     canLimit,
     cores: host.cpus,
     ...slice,

@@ -29,8 +29,19 @@ export const pruneNetworks = (engine: Engine, inUse: () => readonly string[]): P
       if (!inUse().map(nameOf).includes(name)) await succeeds(call(engine, ['network', 'rm', name]))
   })
 
-export function ensureNetwork(engine: Engine, subnet: string): Promise<void> {
+/** Throws `refused` if the engine cannot put a container on the private network. */
+export function assertCanJoinNetwork(engine: Engine): void {
   if (engine.isRootless) throw new FleetError('refused', `the private network needs a ${engine.name} that runs as root`)
+  // CNI refuses an instance's address, because it lies outside the range for one-off commands.
+  if (engine.usesCni === true)
+    throw new FleetError(
+      'refused',
+      'the private network needs podman 4 with netavark, but this one uses CNI; install netavark, set network_backend = "netavark" under [network] in /etc/containers/containers.conf, and reboot',
+    )
+}
+
+export function ensureNetwork(engine: Engine, subnet: string): Promise<void> {
+  assertCanJoinNetwork(engine)
   const [first, half] = [ipNumber(subnet), APP_SUBNET_SIZE / 2]
   const flags = [
     `--subnet=${subnetText({ first, size: APP_SUBNET_SIZE })}`,
