@@ -23,6 +23,7 @@ import type { Images } from '../../images/index.ts'
 import { groupRulesOf, type Ledger, orderAccepted } from '../../ledger/index.ts'
 import { assertKeepsPreDeploy } from '../legacy/pre-deploy.ts'
 import { supersedeInTwoWrites } from '../legacy/two-write-supersede.ts'
+import { untilDataIsRecorded } from '../placement/recorded-data.ts'
 import { OPTIONAL_READ_TIMEOUT_MS, readOrThrow } from './reports.ts'
 
 export interface Submission {
@@ -57,6 +58,7 @@ export async function startPlan(
   }
   if (value === null) return spread().then(() => host.begin(plan))
   assertKeepsPreDeploy(plan.body, images.get(image)?.manifest, appState(value, layer))
+  await untilDataIsRecorded(node, ledger, plan.body, signal)
   const supersedes = abort && abortAction(node, abort, plan.body, value)
   const start = { type: 'start', plan, now: wallClock(), ...(supersedes && { supersedes }) } as const
   // A device may run a local plan as soon as it hears of it, so do not gossip one that the ledger would refuse.

@@ -75,6 +75,17 @@ test('a new placement that leaves the data behind needs a copy of the data, or -
   await db.runsAs('n2: web data from n2')
 })
 
+test('an app that is undeployed as soon as its data is seen still belongs with that data', async () => {
+  // The voters record data about once a second, so an undeploy comes first in only some of the rounds.
+  for (const name of ['brief1', 'brief2', 'brief3', 'brief4']) {
+    const db = testDatabase(box, name)
+    expectExit(await db.deploy(hosts[0], { placement: { hosts: ['n1'] } }), 0)
+    await expect.poll(async () => (await appView(hosts[0], name)).data?.hosts, { ...SOON, interval: 5 }).toEqual(['n1'])
+    await ctl('undeploy', name)
+    expectExit(await db.deploy(hosts[0], { placement: { hosts: ['n2'] } }), 5)
+  }
+})
+
 test('scaling down keeps the replica with the oldest data', async () => {
   // Without the ledger's record, the host with the lowest id would win a tie.
   const { members } = await hosts[0].json<{ members: { id: string; name: string }[] }>('members')
