@@ -39,7 +39,11 @@ async function stop(host: number): Promise<void> {
 /** Deletes the host's state but for `kept`, and joins it again under a new identity. */
 async function reset(host: number, kept: string[], group = 'web'): Promise<void> {
   const { dir } = hosts[host]!
-  const { id } = await hosts[host]!.json<{ id: string }>('info')
+  const ids = await Promise.all(hosts.map(async each => (await each.json<{ id: string }>('info')).id))
+  const id = ids[host]!
+  // A voter that an earlier test erased must have been replaced, or this one would take the quorum with it.
+  const voters = async () => (await hosts[0].json('ledger', 'show', 'web')).voters.map(({ node }) => node).sort()
+  await expect.poll(voters, SOON).toEqual(ids.toSorted())
   await stop(host)
   for (const name of readdirSync(dir)) if (!kept.includes(name)) await erase(join(dir, name))
   hosts[host] = await hosts[host]!.restart({ group })
