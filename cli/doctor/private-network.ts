@@ -21,7 +21,7 @@ export const PRIVATE_NETWORK: Check = {
         (warning): Finding => ({
           severity: 'problem',
           what: `${name}: ${warning}`,
-          mend: "Fix the cause. fleetd keeps testing the network, and the host's log says when the fault began.",
+          mend: "Check the host's log for when the problem started. It clears automatically once the cause is fixed.",
           on: name,
           run: 'journalctl -u fleetd',
         }),
