@@ -89,7 +89,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'tcpdump', 'socat'))(
       expect(await c.get(`http://${a.address}:8080/?published`)).toBe('rows of shop')
       await expect.poll(() => readFileSync(file, 'latin1'), SOON).toContain('rows of shop')
       capture.kill()
-      expect(readFileSync(file, 'latin1').match(/rows of \w+/g)).toEqual(['rows of shop'])
+      expect(readFileSync(file, 'latin1').match(/rows of (shop|blog)/g)).toEqual(['rows of shop'])
     })
 
     test('another stack reaches a service, but no other port, on the same host or another', async () => {
