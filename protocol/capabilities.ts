@@ -16,6 +16,7 @@ export const FEATURES = [
   'retains-targets',
   'supersede',
   'private-network',
+  'domains',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -63,6 +64,7 @@ const FEATURE_FOR = {
   supersedesRollouts: 'supersede',
   takesRevocationsWithPolicy: 'supersede',
   joinsPrivateNetwork: 'private-network',
+  servesDomains: 'domains',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

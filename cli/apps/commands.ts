@@ -64,6 +64,10 @@ export const APPS: readonly Spec[] = [
       { flags: '--dry-run', help: 'show what would change, and change nothing' },
       EXPORT,
       {
+        flags: '--caddy <source>',
+        help: 'the Caddy program or image for a group that needs an ingress (default: the official image)',
+      },
+      {
         flags: '--init',
         help: 'create deploy files in the directory, based on its Compose file or Dockerfile if it has one',
       },

@@ -73,6 +73,7 @@ async function readReleases(
       leftRunning: await leftRunning(context, view, release),
       missingReplicas: missingReplicas(view, ledgerStateOf((await report).voters ?? [], view)),
       dataProblem: view.data?.problem,
+      domains: view.domains,
       portConflicts: portConflicts(view),
       overcommitted: overcommittedHosts(view),
       isContainer: kind === 'oci',

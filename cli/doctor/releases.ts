@@ -1,6 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
-import { USE_PLACEMENT } from '../apps/status/misplaced.ts'
+import { domainLine, USE_PLACEMENT } from '../apps/status/misplaced.ts'
 import { plural } from '../output/text.ts'
 import { type Check, checkFailed, type Finding, names, type ReleaseFact, unreadableIn } from './types.ts'
 
@@ -49,11 +49,25 @@ function placementFindings({
   ]
 }
 
+const domainFindings = ({ app, group, domains = [] }: ReleaseFact): Finding[] =>
+  domains
+    .filter(({ state }) => state !== 'ready')
+    .map(domain => ({
+      severity: 'problem',
+      what: domainLine(domain),
+      mend: "The domain must lead to the ingress's hosts, with ports 80 and 443 open. Hosts order certificates again by themselves.",
+      run: `fleetctl status ${app} --group ${group}`,
+    }))
+
 const RELEASES: Check = {
   name: 'releases',
   inspect(facts) {
     if (facts.releasesError === undefined)
-      return facts.releases.flatMap(release => [...refusalsOf(release), ...placementFindings(release)])
+      return facts.releases.flatMap(release => [
+        ...refusalsOf(release),
+        ...placementFindings(release),
+        ...domainFindings(release),
+      ])
     return [checkFailed(`the apps of the fleet could not be checked: ${facts.releasesError}`)]
   },
   good({ releases, checkup, ledgers }) {

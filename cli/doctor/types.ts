@@ -2,6 +2,7 @@ import type { MissingImage } from '../../protocol/api/explanation.ts'
 import type {
   CheckupResult,
   Divergence,
+  DomainView,
   GroupVoters,
   HostOnNetwork,
   HostPromiseView,
@@ -71,6 +72,7 @@ export interface ReleaseFact {
   /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
   /** Names the hosts on which another app has a port that this app needs. */
+  readonly domains?: readonly DomainView[] | undefined
   readonly portConflicts?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]

@@ -26,6 +26,7 @@ import type { EffectiveLedger, GroupLedgers, Plans, Recoveries, VoterReport } fr
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
 import type { NodeOrders, Reboots, RequirementsCache, Rollouts } from '../rollout/index.ts'
+import type { IngressRunner } from '../rollout/ingress/index.ts'
 import type { OneOffs } from '../rollout/jobs/index.ts'
 
 export interface NodeDeps {
@@ -107,6 +108,7 @@ export interface RolloutDeps {
   readonly reboots: Reboots
   readonly nodeOrders: NodeOrders
   readonly appPeers: AppPeers
+  readonly ingress: IngressRunner
   readonly requirements: RequirementsCache
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries

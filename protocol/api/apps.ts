@@ -92,6 +92,17 @@ const hostMemory = z.object({ name: label, left: counter })
 /** A host, and a port on it that another app needs too. */
 const hostPort = z.object({ name: label, app: label, port: counter, protocol: label })
 
+const domainViewSchema = z.object({
+  url: z.string(),
+  /** `pending`: the first certificate has been neither issued nor refused. */
+  state: z.enum(['ready', 'pending', 'failing']),
+  /** When the certificate ends. */
+  expires: time.optional(),
+  /** Why the state is not `ready`. */
+  problem: z.string().nullable(),
+})
+export type DomainView = z.infer<typeof domainViewSchema>
+
 const appSchema = z.object({
   /** The app's name, which is also the name of its layer. */
   app: label,
@@ -169,6 +180,10 @@ const appSchema = z.object({
       blocked: list(hostPort),
     })
     .optional(),
+  /** The URLs in `run.domains`. */
+  domains: list(domainViewSchema).optional(),
+  /** Set if the app serves its group's domains. */
+  isIngress: z.literal(true).optional(),
 })
 export type AppView = z.infer<typeof appSchema>
 

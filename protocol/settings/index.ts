@@ -2,6 +2,7 @@
 export * from './checks.ts'
 export * from './coerce.ts'
 export * from './container.ts'
+export * from './domains.ts'
 export * from './durations.ts'
 export * from './healthcheck.ts'
 export * from './jobs.ts'

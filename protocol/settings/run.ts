@@ -3,10 +3,11 @@ import { LIMITS } from '../limits.ts'
 import { port, serviceName, serviceProtocol, weight } from '../statements/member.ts'
 import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
+import { domainsFields } from './domains.ts'
 import { duration, longDuration } from './durations.ts'
 import { jobFields } from './jobs.ts'
 import { networkFields } from './network.ts'
-import { releasePort, rolloutOrder } from './own-port.ts'
+import { releaseOrder, releasePort } from './own-port.ts'
 import { resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
 import { parseTemplate } from './templates.ts'
@@ -105,6 +106,7 @@ export const runSchema = z.strictObject({
   ...programFields,
   ...containerFields,
   ...networkFields,
+  ...domainsFields,
   /**
    * Variables that the host builds from secrets and inherited values. A fleetd that predates this key refuses the
    * release.
@@ -113,7 +115,7 @@ export const runSchema = z.strictObject({
   /** Set by `deploy` if the settings name FLEET_PORT, so that a fleetd that predates the variable refuses the release. */
   usesFleetPort: z.literal(true).optional(),
   /** The deploy file's `rollout.order`. It is part of the release, so that restarts and rollbacks follow it too. */
-  order: rolloutOrder.optional(),
+  order: releaseOrder.optional(),
   services: z
     .record(serviceName, z.strictObject({ ...serviceFields, port: releasePort }))
     .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)

@@ -17,6 +17,7 @@ export const HOST_VARIABLES = [
   'FLEET_SLOT',
   'FLEET_PORT',
   'FLEET_PRIVATE_ADDRESS',
+  'FLEET_INGRESS',
 ] as const
 
 /** The variable that holds a tag: `http-port` becomes `FLEET_TAG_HTTP_PORT`. */

@@ -20,6 +20,8 @@ export type Operation =
   | { readonly type: 'publish'; readonly manifest: Manifest; readonly source: Source }
   | { readonly type: 'roll-out'; readonly rollout: Rollout }
   | { readonly type: 'follow'; readonly group: string; readonly app: string; readonly generation: number }
+  | { readonly type: 'add-ingress'; readonly group: string; readonly caddy: string }
+  | { readonly type: 'show-domains'; readonly group: string; readonly app: string }
   | { readonly type: 'export'; readonly release: Exported; readonly file: string }
 
 export interface ChangeSet {
@@ -57,6 +59,10 @@ function describe(operation: Exclude<Operation, { type: 'report' }>): string {
     }
     case 'follow':
       return `wait for the rollout of ${operation.app}, and then change its placement if that differs`
+    case 'add-ingress':
+      return `add the app ingress from ${operation.caddy}, to serve the domains of group ${operation.group}`
+    case 'show-domains':
+      return `wait for the certificates of ${operation.app}`
     case 'export':
       return `write a bundle to ${operation.file}`
   }

@@ -5,8 +5,10 @@ import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
 import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
 import { changesBetween, describeChange } from './changes.ts'
+import { hasDomains } from './domains.ts'
 import { exportRefusal, optionsForExport, preDeployRefusal } from './export.ts'
 import { type DeployOptions, type Facts, needsReadiness, type Progress, progressOf, type Readiness } from './facts.ts'
+import { INGRESS_APP, OFFICIAL_CADDY } from './ingress.ts'
 import { type Host, hostNotes, hostRefusal, listed, rosterOf, takingPart } from './preflight.ts'
 import { digestOf, labelOf } from './release.ts'
 import { supersededBy } from './supersede.ts'
@@ -14,6 +16,41 @@ import { versionConflict } from './versions.ts'
 import { deviceWarnings, releaseWarnings, uncheckedWarnings } from './warnings.ts'
 
 export function decide(facts: Facts, options: DeployOptions): ChangeSet | Refusal {
+  const decision = decideForApp(facts, options)
+  return decision.type === 'changes' && hasDomains(facts.file) ? withDomains(decision, facts, options) : decision
+}
+
+/** Adds the ingress before the app, so that a group that cannot run one is left as it was. */
+function withDomains(changes: ChangeSet, facts: Facts, options: DeployOptions): ChangeSet | Refusal {
+  const { group, neighbours, release, hasWaited } = facts
+  const { sign, detach } = options.rollout
+  const lacksIngress = !hasWaited && neighbours?.every(({ isIngress }) => !isIngress) === true
+  const error = lacksIngress ? ingressRefusal(facts, options) : undefined
+  if (error !== undefined) return { type: 'refusal', warnings: changes.warnings, error }
+  const waits = sign === undefined && detach !== true && changes.operations.at(-1)?.type !== 'follow'
+  const operations: Operation[] = [
+    ...(lacksIngress ? [{ type: 'add-ingress', group, caddy: options.caddy ?? OFFICIAL_CADDY } as const] : []),
+    ...changes.operations,
+    ...(waits ? [{ type: 'show-domains', group, app: release.layer } as const] : []),
+  ]
+  const isUnused = options.caddy !== undefined && !lacksIngress && !hasWaited
+  const warnings = isUnused ? ['--caddy is ignored, because it only chooses the Caddy of a new ingress'] : []
+  return withWarnings(warnings, { ...changes, operations })
+}
+
+function ingressRefusal({ group, neighbours, release }: Facts, options: DeployOptions): FleetError | undefined {
+  const isTaken = release.layer === INGRESS_APP || neighbours!.some(({ app }) => app === INGRESS_APP)
+  if (!isTaken && options.rollout.sign === undefined && options.bundle === undefined) return undefined
+  const cause = isTaken
+    ? `its app ${INGRESS_APP} has no run.ingress`
+    : 'a deploy with --sign or --export cannot add one'
+  return new FleetError(
+    'refused',
+    `run.domains needs an ingress in group ${group}, but ${cause}; first deploy Caddy from a file with "run: { ingress: {} }"`,
+  )
+}
+
+function decideForApp(facts: Facts, options: DeployOptions): ChangeSet | Refusal {
   const progress = progressOf(facts)
   const conflict = progress === 'new' ? versionConflict(facts, facts.namesakes) : undefined
   if (conflict !== undefined) return { type: 'refusal', warnings: [], error: conflict }

@@ -12,9 +12,12 @@ import { withSource } from '../file/source.ts'
 import { writeDeployFile } from '../init/init.ts'
 import { showChangeSet } from './change-set.ts'
 import { decide } from './decide.ts'
+import { groupFor } from './destination.ts'
+import { hasDomains, withDefaultOrder } from './domains.ts'
 import { execute } from './execute.ts'
 import type { DeployOptions, Facts } from './facts.ts'
 import { gatherAfterWaiting, gatherFacts, gatherRequest } from './gather.ts'
+import { completeIngress } from './ingress.ts'
 import { warn } from './preflight.ts'
 
 interface Flags
@@ -25,25 +28,33 @@ interface Flags
   readonly schema?: true
   /** Also write a bundle for offline devices to this file. */
   readonly export?: string
+  readonly caddy?: string
 }
 
 export async function deploy(context: Context, place: string | undefined, flags: Flags): Promise<number> {
   if (flags.init || flags.schema) {
     const cause = flags.init ? 'with --init' : 'with --schema'
-    warnOfIgnored(context, flags, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export'], cause)
+    warnOfIgnored(context, flags, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export', 'caddy'], cause)
     return flags.init ? writeDeployFile(context, place ?? '.', flags.group) : refreshSchema(context, place ?? '.')
   }
-  const file = await readDeployFile(place ?? '.', flags.env)
-  for (const warning of file.warnings) warn(context, warning)
-  const options = optionsOf(context, file, flags)
-  const { request, signer } = await gatherRequest(context, file, options)
-  return withSource(
-    context,
-    file,
-    { group: request.group, uploadsEarly: signer !== undefined },
-    async (measured, close) =>
-      apply(context, signer, await gatherFacts(context, request, { measured, close }, options), options),
+  const given = await readDeployFile(place ?? '.', flags.env)
+  for (const warning of given.warnings) warn(context, warning)
+  const options = optionsOf(context, given, flags)
+  const group = await groupFor(context, given, options.group)
+  const file = await withImpliedSettings(context, given, { group, dryRun: options.dryRun === true })
+  const { request, signer } = await gatherRequest(context, file, group, options)
+  return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (measured, close) =>
+    apply(context, signer, await gatherFacts(context, request, { measured, close }, options), options),
   )
+}
+
+async function withImpliedSettings(
+  context: Context,
+  file: DeployFile,
+  scope: { readonly group: string; readonly dryRun: boolean },
+): Promise<DeployFile> {
+  if (file.run.ingress !== undefined) return completeIngress(context, file, scope)
+  return hasDomains(file) ? withDefaultOrder(context, file) : file
 }
 
 /** Decides and executes. A dry run has no signer, so it can only print. Returns the exit code. */
@@ -60,14 +71,17 @@ async function apply(
     showChangeSet(context, decision)
     return 0
   }
-  const code = await execute(context, signer, decision.operations).catch(throwWithRolloutKeys)
+  const code = await execute(
+    { context, signer, deployFile: path => deploy(context, path, {}) },
+    decision.operations,
+  ).catch(throwWithRolloutKeys)
   if (code !== 0 || decision.operations.at(-1)?.type !== 'follow') return code
   // What is left to do depends on the placement that the earlier rollout ended with.
   return apply(context, signer, await gatherAfterWaiting(context, facts, options), options)
 }
 
 function optionsOf(context: Context, file: DeployFile, flags: Flags): DeployOptions {
-  const { version, group, env: _env, export: bundle, dryRun = false, ...planFlags } = flags
+  const { version, group, env: _env, export: bundle, caddy, dryRun = false, ...planFlags } = flags
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))
     throw new FleetError('bad-input', `--version ${version} is reserved for "fleetctl undeploy"; choose another`)
   if (dryRun) warnOfIgnored(context, flags, ['export'], 'with --dry-run')
@@ -75,5 +89,5 @@ function optionsOf(context: Context, file: DeployFile, flags: Flags): DeployOpti
   const { select: _, order: _order, ...section } = file.rollout
   for (const window of section.window ?? []) parseWindow(window)
   const inFile = Object.fromEntries(Object.entries(section).filter(([, value]) => value !== undefined))
-  return { version, group, dryRun, bundle: dryRun ? undefined : bundle, rollout: { ...inFile, ...planFlags } }
+  return { version, group, caddy, dryRun, bundle: dryRun ? undefined : bundle, rollout: { ...inFile, ...planFlags } }
 }

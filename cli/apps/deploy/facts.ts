@@ -22,6 +22,8 @@ export interface DeployOptions {
   readonly version?: string | undefined
   readonly group?: string | undefined
   readonly dryRun?: boolean
+  /** The source of the ingress, if one has to be added. */
+  readonly caddy?: string | undefined
   /** The file that --export names. */
   readonly bundle?: string | undefined
   /** The deploy file's `rollout` section, overridden by flags. */
@@ -36,6 +38,8 @@ export interface DeployRequest {
   readonly placement: Plan['placement']
   readonly defaultFailover: boolean | undefined
   readonly rights: KeyRights
+  /** The apps of the group, if the deploy may have to add an ingress to them. */
+  readonly neighbours?: readonly AppView[] | undefined
 }
 
 export interface Facts extends DeployRequest {

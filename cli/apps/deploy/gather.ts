@@ -13,10 +13,11 @@ import { deployedEarlier } from '../legacy/earlier-release.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
 import { placementOf, placementToSend } from '../operate/placement.ts'
 import { leftRunning } from '../status/misplaced.ts'
-import { groupFor } from './destination.ts'
+import { assertCertificatesExist, hasDomains } from './domains.ts'
 import { assertExportable } from './export.ts'
 import { type DeployOptions, type DeployRequest, type Facts, needsReadiness } from './facts.ts'
 import { healthcheckOf } from './image-facts.ts'
+import { appsIn } from './ingress.ts'
 import { askHosts } from './preflight.ts'
 import { digestOf, manifestOf, releaseManifest } from './release.ts'
 import { releaseOf } from './secret-versions.ts'
@@ -29,10 +30,10 @@ import { namesakesOf } from './versions.ts'
 export async function gatherRequest(
   context: Context,
   file: DeployFile,
+  group: string,
   options: DeployOptions,
 ): Promise<{ request: DeployRequest; signer: Signer | undefined }> {
   const { name, layer } = file
-  const group = await groupFor(context, file, options.group)
   const signer = options.dryRun ? undefined : await signerOf(context)
   if (signer !== undefined) {
     const use = { app: name, layer, group, secrets: file.run.secrets }
@@ -42,11 +43,15 @@ export async function gatherRequest(
   await requireQuorum(context, group)
   if (file.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
   const [release, rights] = await Promise.all([releaseOf(context, file, group), rightsOf(context, signer)])
+  // A deployer key sees only its own secrets and apps.
+  const isOperator = rights.deployer === undefined
+  if (isOperator) await assertCertificatesExist(context, file, group)
+  const neighbours = isOperator && hasDomains(file) ? await appsIn(context, group) : undefined
   const defaultFailover = file.placement && file.placement.failover === undefined
   // An undeployed app's data counts too.
   const stored = defaultFailover ? await findApp(context, layer, group, true) : undefined
   const placement = await placementToSend(context, file.placement ? placementOf(file.placement, release, stored) : null)
-  return { request: { file, group, release, placement, defaultFailover, rights }, signer }
+  return { request: { file, group, release, placement, defaultFailover, rights, neighbours }, signer }
 }
 
 export async function gatherFacts(

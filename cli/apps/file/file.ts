@@ -18,6 +18,7 @@ import { openYaml, type YamlFile } from '../../input/yaml-file.ts'
 import { planFileSchema } from '../../rollouts/plan/file.ts'
 import { placementSection } from '../operate/placement.ts'
 import { buildSection, checkOrigin } from './build-section.ts'
+import { domainProblems } from './domains.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
 import { fullName, networkOf, networkProblems } from './network.ts'
@@ -70,6 +71,7 @@ export const deployFileSchema = z
     const run = { ...file.run, network: networkOf(file) }
     const problems = [
       ...portVariableProblems(run),
+      ...domainProblems(run),
       ...(file.rollout.order === 'start-first' ? startFirstProblems(run) : []),
     ]
     for (const { path, message } of problems) context.addIssue({ code: 'custom', path: ['run', ...path], message })
@@ -274,7 +276,7 @@ const runnableSchema = (isContainer: boolean): z.ZodType =>
     if (isContainer) return
     const report = (key: string, message: string): void =>
       context.addIssue({ code: 'custom', path: ['run', key], message })
-    if (run.command === undefined)
+    if (run.command === undefined && run.ingress === undefined)
       report(
         'command',
         'this setting is required unless the source is a container image; add a line such as "command: ./server --port 8080"',
@@ -308,11 +310,16 @@ function unknownVariables(value: unknown, path: PropertyKey[]): { path: Property
     .map(name => ({ path, name }))
 }
 
-/** Removes keys with empty values. An empty `placement` is kept, because dropping it would deploy to every host. */
+/** Keys whose absence means something else: the app would go to every host, or be no ingress. */
+export const NEVER_DROPPED = ['placement', 'ingress']
+
+/** Removes keys with empty values. */
 function withoutEmptyKeys(file: unknown): unknown {
   const tidy = (section: unknown): unknown =>
     isRecord(section)
-      ? Object.fromEntries(Object.entries(section).filter(([key, value]) => value !== null || key === 'placement'))
+      ? Object.fromEntries(
+          Object.entries(section).filter(([key, value]) => value !== null || NEVER_DROPPED.includes(key)),
+        )
       : section
   const top = tidy(file)
   return isRecord(top) ? { ...top, run: tidy(top.run) } : top

@@ -7,6 +7,7 @@ import {
   MIN_REDACTED_LENGTH,
   millis,
   type NodeId,
+  type Result,
   SECRET,
   SECRET_SALT_BYTES,
   type SecretDelivery,
@@ -29,16 +30,42 @@ interface Options extends GroupOption, ValueOptions {
 
 export async function set(context: Context, name: string, options: Options): Promise<void> {
   assertSecretName(name)
-  const { client } = context
-  const authority = await readAuthority(context)
   const { group, members } = await findGroup(context, options)
   const allowed = (options.allowHost ?? []).map(host => findHost(host, group, members))
   const dropped = (options.dropHost ?? []).map(host => findHost(host, group, members))
   if (allowed.some(node => dropped.includes(node)))
     printWarnings(context, ['--allow-host is ignored for a host that is also given with --drop-host'])
+  const { value, result } = await storeSecret(context, { group, members, allowed, dropped }, name, () =>
+    readValue(context, name, options),
+  )
+  const title = `set secret ${name} in group ${group}, version ${short(result.version)}`
+  context.show({ group, ...result }, () => [title, ...describe(result.hosts, group)].join('\n'))
+  if (value.length < MIN_REDACTED_LENGTH)
+    context.terminal.stderr.write(
+      `This value is shorter than ${MIN_REDACTED_LENGTH} characters, so it is not redacted in logs.\n`,
+    )
+  context.hint(`An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`)
+}
+
+interface Recipients {
+  readonly group: string
+  readonly members: readonly MemberView[]
+  readonly allowed?: readonly NodeId[]
+  readonly dropped?: readonly NodeId[]
+}
+
+/** Signs and sends a new version of a secret. Calls `read` only once the user's key has proved to be an operator's. */
+export async function storeSecret(
+  context: Context,
+  { group, members, allowed = [], dropped = [] }: Recipients,
+  name: string,
+  read: () => Promise<string>,
+): Promise<{ value: string; result: Result<'POST /v1/secrets/:group'> }> {
+  const { client } = context
+  const authority = await readAuthority(context)
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
-  const value = await readValue(context, name, options)
+  const value = await read()
 
   const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
   const founders = draft.inherited === true ? [] : foundersAmong(members, authority)
@@ -56,15 +83,7 @@ export async function set(context: Context, name: string, options: Options): Pro
   const secret = { group, name, payload: sha256(payload), hosts, keep: [...draft.keep] }
   const statement = sign(SECRET, authority.fleet, clock, secret, [operator])
   const body = { statement: toDocument(statement.bytes), payload: toDocument(payload) }
-  const result = await client.call('POST /v1/secrets/:group', { params: { group }, body })
-
-  const title = `set secret ${name} in group ${group}, version ${short(result.version)}`
-  context.show({ group, ...result }, () => [title, ...describe(result.hosts, group)].join('\n'))
-  if (value.length < MIN_REDACTED_LENGTH)
-    context.terminal.stderr.write(
-      `This value is shorter than ${MIN_REDACTED_LENGTH} characters, so it is not redacted in logs.\n`,
-    )
-  context.hint(`An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`)
+  return { value, result: await client.call('POST /v1/secrets/:group', { params: { group }, body }) }
 }
 
 const describe = (deliveries: readonly SecretDelivery[], group: string): string[] =>

@@ -1,6 +1,6 @@
 // Describes apps that run on too many or too few hosts. `status` imports this file, so it loads with every command.
 
-import type { AppView, GroupVoters, Release } from '../../../protocol/index.ts'
+import type { AppView, DomainView, GroupVoters, Release } from '../../../protocol/index.ts'
 import { LIMITS } from '../../../protocol/limits.ts'
 import type { Context } from '../../context.ts'
 import { plural, size, span } from '../../output/text.ts'
@@ -78,3 +78,5 @@ export const overcommittedHosts = ({ app, group, memory }: AppView): string | un
 
 const leftOn = (hosts: NonNullable<AppView['memory']>['full']): string =>
   hosts.map(({ name, left }) => `${name} has ${size(left)} left`).join(', ')
+
+export const domainLine = ({ url, problem }: DomainView): string => (problem === null ? url : `${url}: ${problem}`)

@@ -7,6 +7,7 @@ import { reasonsOf } from '../../rollouts/reasons.ts'
 import { byText } from '../deploy/preflight.ts'
 import { noHostsNote, readApps, requireApp } from '../group.ts'
 import {
+  domainLine,
   ledgerStateOf,
   leftRunning,
   missingReplicas,
@@ -71,7 +72,7 @@ async function placementProblem(
   return text && `${text}; to stop the app on those hosts, ${USE_PLACEMENT}`
 }
 
-function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
+function detailsOf({ app, group, rollout, hosts, domains = [] }: AppView, most: number): string[] {
   const withProblems = hosts
     .filter(({ problem }) => problem !== null)
     .sort((a, b) => Number(a.behind === 0) - Number(b.behind === 0))
@@ -86,6 +87,7 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
           `${app}: ${plural(lines.length - most, `more ${noun}`)}; see "fleetctl status ${app}"`,
         ]
   return [
+    ...domains.map(domain => `${app} in ${group}: ${domainLine(domain)}`),
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),

@@ -31,6 +31,7 @@ import {
   sharedUsersOn,
 } from '../../rollout/apps/index.ts'
 import { requirementsOf } from '../../rollout/index.ts'
+import { domainViews } from '../../rollout/ingress/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { checkServicesAndStack } from './deployer-checks.ts'
@@ -133,7 +134,9 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
     if (value === undefined) return local.length === 0 ? undefined : own.flat()
     const members = listed.filter(each => each.group === group && (isReachable(each) || !isWrittenOff(value, each.id)))
     const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
-    const shared = await appStatuses({ ...common, value, members, statusOf, plan: plans.get }, filter, appPeers, signal)
+    const domainsOf = domainViews({ value, members, manifest: appPeers.manifest, ingress: rollouts.ingress }, signal)
+    const state = { ...common, value, members, statusOf, domainsOf, plan: plans.get }
+    const shared = await appStatuses(state, filter, appPeers, signal)
     return [...shared.filter(({ app }) => !local.some(([name]) => name === app)), ...own.flat()]
   }
 

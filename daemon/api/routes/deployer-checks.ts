@@ -25,6 +25,7 @@ import {
   serviceClashes,
 } from '../../rollout/apps/index.ts'
 import { findImage } from '../../rollout/index.ts'
+import { assertMayClaimDomains } from '../../rollout/ingress/index.ts'
 import type { ClusterDeps, ImageDeps, ServerDeps } from '../deps.ts'
 import type { Deployers } from '../http/index.ts'
 
@@ -44,7 +45,7 @@ export const createDeployers = (deps: ServerDeps): Deployers => ({
 /**
  * Returns a warning for each of a release's services that something else in the group offers too. `grants` are those of
  * the deployer that signs the release, if any. Throws `unauthorized` if the deployer may not add such a service,
- * or may not enter the release's stack.
+ * or may not enter the release's stack. Also throws if another app has one of its domains.
  */
 export async function checkServicesAndStack(
   release: Release,
@@ -55,8 +56,9 @@ export async function checkServicesAndStack(
 ): Promise<string[]> {
   const clashes = await serviceClashes(release, group, lookup, signal)
   const place = { layer: release.layer, group }
-  if (grants !== undefined) {
-    const deployer = delegateOf(grants, place)
+  const deployer = grants && delegateOf(grants, place)
+  await assertMayClaimDomains(release, deployer, { value: lookup.ledger(group), manifest: lookup.manifest }, signal)
+  if (deployer !== undefined) {
     assertMayOffer(clashes, deployer, place)
     await assertMayJoinStack(release, undefined, deployer, place, lookup, signal)
   }

@@ -58,6 +58,7 @@ const taint = (value: TaintView): TaintView =>
 const app = (value: AppView): AppView => ({
   ...value,
   rollout: value.rollout && withoutReason(value.rollout),
+  ...(value.domains && { domains: value.domains.map(domain => ({ ...domain, problem: withhold(domain.problem) })) }),
   hosts: value.hosts.map(host => ({
     ...host,
     problem: withhold(host.problem),

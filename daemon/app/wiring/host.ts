@@ -1,6 +1,7 @@
 import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
+import { IngressDirectory } from '../../host/ingress/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import { openPortGuard } from '../../host/ports/index.ts'
 import type { PrivateNetwork } from '../../host/private-network/index.ts'
@@ -44,6 +45,7 @@ import {
   type StopRequest,
   storedGroup,
 } from '../../rollout/index.ts'
+import { createIngressRunner, type IngressRunner } from '../../rollout/ingress/index.ts'
 import { createJobs, createOneOffs, type OneOffs } from '../../rollout/jobs/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
@@ -58,6 +60,7 @@ export interface HostParts {
   readonly logs: Logs
   readonly oneOffs: OneOffs
   readonly appPeers: AppPeers
+  readonly ingress: IngressRunner
   readonly requirements: RequirementsCache
   readonly consents: Consents
   readonly drains: Drains
@@ -210,6 +213,13 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       services,
     }),
   })
+  const ingress = await createIngressRunner(node, {
+    network: memberNetwork,
+    files: new IngressDirectory(config.dataDir),
+    secrets,
+    manifest: appPeers.manifest,
+    value: () => ledger.known(node.labels().group),
+  })
   const releaseLayers = createReleaseLayers(node, {
     peers: appPeers,
     acceptsReleases,
@@ -255,6 +265,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     logs,
     oneOffs,
     appPeers,
+    ingress,
     requirements,
     consents,
     hostLock,
@@ -267,6 +278,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       ports?.watch(createPortSurvey(apps, isolation))
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
+      ingress.start()
       drains.start()
       downtime.start(reboots.isLocked())
       services.start()
@@ -294,6 +306,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       await jobs.stop()
       await releaseLayers.stop()
       await logs.stop()
+      await ingress.stop()
       await secrets.stop()
       await promises.stop()
       await drains.stop()

@@ -36,6 +36,7 @@ export async function createRolloutServices(
     reboots: host.reboots,
     nodeOrders,
     appPeers: host.appPeers,
+    ingress: host.ingress,
     requirements: host.requirements,
     reportVoters: ledger.reportVoters,
     recoveries: ledger.recoveries,

@@ -3,6 +3,8 @@ import { join } from 'node:path'
 
 export const LAYERS = 'layers'
 export const APP_DATA = 'data'
+/** Open only to the group of the ingress's user. */
+export const INGRESS = 'ingress'
 
 const OTHERS = 0o077
 const SEARCH = 0o011
@@ -15,7 +17,8 @@ const LIST = 0o004
  */
 export async function shareWithPrograms(dataDir: string, isShared: (layer: string) => boolean): Promise<void> {
   const { mode } = await stat(dataDir)
-  for (const name of await readdir(dataDir)) if (name !== LAYERS && name !== APP_DATA) await close(join(dataDir, name))
+  for (const name of await readdir(dataDir))
+    if (![LAYERS, APP_DATA, INGRESS].includes(name)) await close(join(dataDir, name))
   for (const name of [LAYERS, APP_DATA]) await share(join(dataDir, name))
   for (const layer of await readdir(join(dataDir, LAYERS))) {
     if (isShared(layer)) await share(join(dataDir, LAYERS, layer))

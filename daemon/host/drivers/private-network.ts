@@ -106,7 +106,7 @@ function forwardOf(mapping: string): PortForward | undefined {
  * could not follow the traffic from the old instance to the new one.
  */
 export const isForwarded = ({ network, order }: RunSettings, mapping: string): boolean =>
-  network === 'private' && order === 'start-first' && forwardOf(mapping) !== undefined
+  network === 'private' && settings.startsFirst(order, undefined) && forwardOf(mapping) !== undefined
 
 export const forwardsOf = (run: RunSettings): PortForward[] =>
   run.ports.filter(mapping => isForwarded(run, mapping)).map(mapping => forwardOf(mapping)!)

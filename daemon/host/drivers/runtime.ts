@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
+import type { IngressDirectory } from '../ingress/directory.ts'
 import type { CheckShell } from './checks/health.ts'
 import type { DataOwners } from './data/data-owners.ts'
 import type { FreePorts } from './free-ports.ts'
@@ -39,6 +40,7 @@ export interface ProgramHost {
   readonly ports?: PortLimits | undefined
   /** Absent under an unprivileged daemon. */
   readonly network?: NetworkAccess | undefined
+  readonly ingress: Pick<IngressDirectory, 'path' | 'verify' | 'configure' | 'admit'>
   readonly secrets: {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>

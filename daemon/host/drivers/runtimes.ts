@@ -57,11 +57,19 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
     return { ...place, subnet, address: addressIn(subnet, colour) }
   }
 
+  /** The ingress gets what it needs in files, and not the secret from which all of its group's keys follow. */
+  async function secretsFor({ run, secrets }: Workload, signal: AbortSignal): Promise<Record<string, string>> {
+    const all = await host.secrets.resolve(secrets, signal)
+    const { [settings.INGRESS_SECRET]: _, ...others } = all
+    return run.ingress === undefined ? all : others
+  }
+
   return {
     of: ({ runtime }) => runtimes[runtime],
     async verify({ runtime, run, secrets, fromRelease }) {
       const place = networkPlaceOf(layer, { runtime, run })
       if (place !== undefined) await requireNetwork(host.network).verify(place)
+      if (run.ingress !== undefined) host.ingress.verify(run.ingress)
       const variables = await hostVariables()
       const [missing] = fromRelease ? missingTags(run, variables) : []
       if (missing !== undefined)
@@ -90,7 +98,7 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       ]
     },
     async instance(workload, { image, slot, variables, given, colour = 'blue' }, signal) {
-      const { runtime, secrets, fromRelease } = workload
+      const { runtime, fromRelease } = workload
       const user = await userOf(workload)
       const template = user === undefined ? workload.run : { ...workload.run, user }
       const attached = await attach(workload, colour)
@@ -98,10 +106,11 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
         ...(await hostVariables()),
         ...given,
         ...(attached && { FLEET_PRIVATE_ADDRESS: attached.address }),
+        ...(template.ingress && { FLEET_INGRESS: host.ingress.path }),
       }
       const expanded = expandRun(template, { ...ofHost, ...variables })
       const run = attached?.runtime === 'container' ? checkingContainer(expanded, attached.address) : expanded
-      const overriding = { ...(await host.secrets.resolve(secrets, signal)), ...variables }
+      const overriding = { ...(await secretsFor(workload, signal)), ...variables }
       const filled =
         run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
       // Do not add the expanded templates to `run.env`. They may contain secrets, and the container runtime treats the

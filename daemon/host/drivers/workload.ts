@@ -79,6 +79,7 @@ function mapTemplates(run: RunSettings, change: (template: string, isAddress: bo
     checks: checks(run.checks),
     ports: run.ports.map(address),
     volumes: run.volumes.map(plain),
+    ...(run.ingress?.bind !== undefined && { ingress: { ...run.ingress, bind: plain(run.ingress.bind) } }),
     services: Object.fromEntries(
       Object.entries(run.services).map(([name, service]) => [name, { ...service, checks: checks(service.checks) }]),
     ),

@@ -3,6 +3,7 @@ import type { Logger } from 'pino'
 import { FleetError, type PrivateNetworkRecord, toFleetError } from '../../../protocol/index.ts'
 import { ipNumber, ipText, parseSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { JsonFile } from '../../base/state/index.ts'
 import { isRoot, type NetworkAccess, type NetworkPlace } from '../drivers/index.ts'
 import { resolverFlags } from '../resolver/index.ts'
 import { ipAddressesOf } from '../services/index.ts'
@@ -14,14 +15,7 @@ import { announcedApps, type LocalView, NOTHING_YET } from './local.ts'
 import { Paths } from './paths.ts'
 import { type PeerSources, Peers } from './peers.ts'
 import { otherRoutes } from './routes.ts'
-import {
-  keyFileIn,
-  openAddresses,
-  openPeers,
-  type StoredAddresses,
-  type StoredFile,
-  type StoredPeers,
-} from './state.ts'
+import { keyFileIn, openAddresses, openPeers, type StoredAddresses, type StoredPeers } from './state.ts'
 import { runTool } from './tools.ts'
 import { type NetworkMember, type Topology, topologyOf } from './topology.ts'
 import { type PeerFault, peerWarnings } from './warnings.ts'
@@ -95,8 +89,8 @@ class Network implements PrivateNetwork {
 
   constructor(
     private readonly init: PrivateNetworkInit,
-    private readonly addressFile: StoredFile<StoredAddresses>,
-    private readonly peerFile: StoredFile<StoredPeers>,
+    private readonly addressFile: JsonFile<StoredAddresses>,
+    private readonly peerFile: JsonFile<StoredPeers>,
   ) {
     this.range = parseSubnet(init.config.range)!
     this.book = new AddressBook(init.self, this.range, addressFile.initial)

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import * as z from 'zod'
 import { fields, privateNetworkSchema, serviceName } from '../../../protocol/index.ts'
-import { readIfThere, writeDurably } from '../../base/state/index.ts'
+import { type JsonFile, openJsonFile } from '../../base/state/index.ts'
 
 const address = z
   .int()
@@ -44,35 +44,8 @@ const peersSchema = z.array(
 )
 export type StoredPeers = z.infer<typeof peersSchema>
 
-export interface StoredFile<T> {
-  /** Undefined if the file is missing or damaged. */
-  readonly initial: T | undefined
-  readonly isDamaged: boolean
-  /** Writes the value if it has changed. */
-  save(value: T): Promise<void>
-}
-
-async function openFile<T>(path: string, schema: z.ZodType<T>): Promise<StoredFile<T>> {
-  let text = String((await readIfThere(path).catch(() => 'unreadable')) ?? '')
-  let initial: T | undefined
-  try {
-    initial = schema.parse(JSON.parse(text))
-  } catch {
-    // The host takes new addresses, and learns its peers again.
-  }
-  return {
-    initial,
-    isDamaged: initial === undefined && text !== '',
-    async save(value) {
-      const next = `${JSON.stringify(value)}\n`
-      if (next !== text) await writeDurably(path, next)
-      text = next
-    },
-  }
-}
-
 export const keyFileIn = (dataDir: string): string => join(dataDir, 'network.key')
-export const openAddresses = (dataDir: string): Promise<StoredFile<StoredAddresses>> =>
-  openFile(join(dataDir, 'network.json'), addressesSchema)
-export const openPeers = (dataDir: string): Promise<StoredFile<StoredPeers>> =>
-  openFile(join(dataDir, 'network-peers.json'), peersSchema)
+export const openAddresses = (dataDir: string): Promise<JsonFile<StoredAddresses>> =>
+  openJsonFile(join(dataDir, 'network.json'), addressesSchema)
+export const openPeers = (dataDir: string): Promise<JsonFile<StoredPeers>> =>
+  openJsonFile(join(dataDir, 'network-peers.json'), peersSchema)

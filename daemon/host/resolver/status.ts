@@ -8,20 +8,20 @@ import { RESOLVER_ADDRESS, RESOLVER_INTERFACE } from './address.ts'
 const ENABLED_UNIT = '/etc/systemd/system/multi-user.target.wants/fleetd-resolver.service'
 const LOOKUP_TIMEOUT_MS = 3_000
 
-const hasInterface = (): boolean => RESOLVER_INTERFACE in networkInterfaces()
+export const hasResolver = (): boolean => RESOLVER_INTERFACE in networkInterfaces()
 
 /**
  * Returns the container engine flags that select this host's resolver, or none if the resolver is off. No fallback
  * server is listed: musl queries all servers at once, and would accept a fallback's NXDOMAIN for a fleet name.
  */
-export const resolverFlags = (): string[] => (hasInterface() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
+export const resolverFlags = (): string[] => (hasResolver() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
 
 /**
  * Checks that a name resolves as it would for an app. The check is skipped if the resolver is off, because the query
  * would then go to an external DNS server.
  */
 export async function checkNames(name: string): Promise<NonNullable<CheckupResult['names']>> {
-  if (!existsSync(ENABLED_UNIT) && !hasInterface()) return { resolver: false, error: null }
+  if (!existsSync(ENABLED_UNIT) && !hasResolver()) return { resolver: false, error: null }
   const found = lookup(name).then(
     () => null,
     ({ code = 'EAI_FAIL' }: NodeJS.ErrnoException) => code,

@@ -11,10 +11,13 @@ import { Redactor } from './redact.ts'
 import { Resolver } from './resolver.ts'
 import { SecretStore } from './store.ts'
 import { Sync } from './sync.ts'
+import { newestOf } from './versions.ts'
 
 export interface Secrets {
   /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
   resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
+  /** Returns the value of one of this group's secrets, if it is on this host. The default is its newest version. */
+  stored(name: string, version?: Digest): string | undefined
   /** Masks in `text` every secret value that this host holds. */
   readonly redact: (text: string) => string
   /** Asks a group's hosts for the metadata of all its secrets, or only of the secret `name`. */
@@ -57,6 +60,10 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
 
   return {
     resolve: (versions, signal) => resolver.resolve(versions, signal),
+    stored(name, version = newestOf(store.history({ group: group(), name }))?.id) {
+      const { statement, payload } = (version && store.get(version)) ?? {}
+      return payload && statement?.body.name === name && statement.body.group === group() ? textOf(payload) : undefined
+    },
     redact: text => redactor.redact(text),
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {

@@ -1,6 +1,7 @@
 // Keeps a deployer key within its own apps on this host. Its release keeps what the app already has, but cannot take
-// another user, a path of the host, or another app's service or port.
+// another user, a path of the host, or another app's service, domain or port.
 
+import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import {
   type Deployer,
@@ -28,6 +29,7 @@ import {
 } from '../../host/drivers/index.ts'
 import { declaredPorts, describeOwner, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
 import type { Images } from '../../images/index.ts'
+import { assertMayClaimDomains } from '../ingress/index.ts'
 import { type HostApps, runningWorkload } from './host-apps.ts'
 import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
@@ -179,6 +181,9 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       await assertPortsAreFree(layer, workload, deployer, installed)
       assertMayOffer(await serviceClashes(release, labels().group, init.services, signal), deployer, placeOf(layer))
       await assertMayJoinStack(workload, installed[0], deployer, placeOf(layer), init.services, signal)
+      const { ledger, manifest } = init.services
+      if (!isDeepStrictEqual(workload.run.domains, installed[0]?.run.domains))
+        await assertMayClaimDomains(release, deployer, { value: ledger(labels().group), manifest }, signal)
     },
     async needsOwnUser({ layer, image, workload }, current) {
       // Without the image, the workload comes from saved settings, which already hold the answer.

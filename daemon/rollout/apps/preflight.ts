@@ -1,11 +1,13 @@
 import { join } from 'node:path'
 import {
+  type Capability,
   capabilitiesOfMembers,
   FleetError,
   type HostVerdict,
   LIMITS,
   type Preflight,
   type Release,
+  settings,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
@@ -55,7 +57,9 @@ export function createPreflight(
     verifyServices(layer, Object.keys(workload.run.services))
     const directory = join(config.dataDir, LAYERS, layer)
     const runtimes = createRuntimes({ node: network.self, layer, directory, host, log })
-    if (workload.run.network === 'private') verifyGroup()
+    const { network: kindOfNetwork, domains, ingress } = workload.run
+    if (kindOfNetwork === 'private') verifyGroup('network: private', 'joinsPrivateNetwork')
+    if (domains ?? ingress) verifyGroup(domains ? 'domains' : 'ingress', 'servesDomains')
     await runtimes.verify(workload)
     const foreignData = await host.dataOwners?.conflict(layer)
     if (foreignData !== undefined) refuse(foreignData)
@@ -73,7 +77,8 @@ export function createPreflight(
   }
 
   async function verifyOrder(layer: string, release: Release, { run, runtime }: Workload): Promise<string[]> {
-    const old = run.order === 'start-first' ? await runningWorkload(init, layer) : undefined
+    const data = layers.all.find(({ name }) => name === layer)?.status().data
+    const old = settings.startsFirst(run.order, data) ? await runningWorkload(init, layer) : undefined
     if (old === undefined || old.runtime === 'nothing') return []
     const running = layers.all.flatMap(each => {
       const { layer, digest } = each.status()
@@ -87,10 +92,9 @@ export function createPreflight(
       : []
   }
 
-  function verifyGroup(): void {
-    const [old] = capabilitiesOfMembers(members.inGroup(labels().group)).lacking('joinsPrivateNetwork')
-    if (old !== undefined)
-      refuse(`"network: private" needs a newer fleetd on every host of the group; upgrade ${old.name}`)
+  function verifyGroup(setting: string, capability: Capability): void {
+    const [old] = capabilitiesOfMembers(members.inGroup(labels().group)).lacking(capability)
+    if (old !== undefined) refuse(`"${setting}" needs a newer fleetd on every host of the group; upgrade ${old.name}`)
   }
 
   function verifyServices(layer: string, names: readonly string[]): void {

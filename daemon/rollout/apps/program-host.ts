@@ -4,6 +4,7 @@ import { settings } from '../../../protocol/index.ts'
 import { APP_DATA } from '../../base/state/index.ts'
 import type { NodeLabels } from '../../cluster/trust/index.ts'
 import { createOwnUsers, FreePorts, type ProgramHost } from '../../host/drivers/index.ts'
+import { IngressDirectory } from '../../host/ingress/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
 import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
@@ -35,6 +36,7 @@ export function createProgramHost(init: {
     releaseUsers: config.releaseUsers,
     ownUsers: createOwnUsers(config.dataDir),
     freePorts: new FreePorts(),
+    ingress: new IngressDirectory(config.dataDir),
     secrets,
   }
 }

@@ -41,6 +41,8 @@ export interface GroupState extends ObservedGroup {
   /** Returns the current time on the clock that the members' timestamps use. */
   now(): Millis
   readonly requirements: RequirementsCache
+  /** Absent for a host's local ledger. */
+  domainsOf?(app: string): Promise<Pick<AppView, 'domains' | 'isIngress'>>
 }
 
 /** Builds the status of each app in a group, comparing the ledger's desired state with what the members run. */
@@ -77,6 +79,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
     return standing === undefined && (digest === target || (layer !== undefined && isAsInstalled(layer, app)))
   })
   const hasNeeds = manifest && needsAnything(requirementsOf(manifest.kind, manifest.release))
+  const mayHaveDomains = !isOver(app.phase) || (manifest?.release?.run.domains ?? manifest?.release?.run.ingress)
   const shortages = hasNeeds ? await shortagesOf(app, group) : {}
   return {
     app: name,
@@ -108,6 +111,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
     ...(app.assignment === null ? {} : { assigned: app.assignment.length }),
     ...dataViewOf(app, group),
     ...shortages,
+    ...(mayHaveDomains ? await group.domainsOf?.(name) : {}),
     ...(app.assignment === null ? {} : layerLimitOf(app, group)),
   }
 }

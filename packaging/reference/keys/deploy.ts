@@ -1,7 +1,7 @@
 // Describes the keys of deploy.yaml.
 import { MAX_ENVIRONMENTS } from '../../../cli/apps/file/environments.ts'
-import { deployFileSchema } from '../../../cli/apps/file/file.ts'
-import { LIMITS } from '../../../protocol/index.ts'
+import { deployFileSchema, NEVER_DROPPED } from '../../../cli/apps/file/file.ts'
+import { LIMITS, settings } from '../../../protocol/index.ts'
 import { describeKeys } from './from-zod.ts'
 import { ROLLOUT } from './rollout.ts'
 import { CONTAINER, CONTAINER_COMMAND, PROGRAM, PROGRAM_COMMAND, SERVICE, SERVICE_PORT } from './run.ts'
@@ -15,6 +15,40 @@ const BUILD: Notes = {
   platform: { text: 'The platforms to build for, such as `linux/amd64` or `linux/arm/v7`.', default: "this machine's" },
 }
 
+const DOMAIN: Notes = {
+  name: 'The domain, such as `shop.example.com`.',
+  path: {
+    text: `A path of up to ${settings.MAX_PATH_SEGMENTS} segments. The app gets the requests for it and below it, with their paths unchanged.`,
+    default: 'the whole domain',
+  },
+  service: { text: 'The service in `run.services` that gets the requests.', default: "the app's only TCP service" },
+  certificate: {
+    text: "`private` for the group's own authority, or the name of a secret that holds a certificate chain and its key.",
+    default: "`private` for a name such as `wiki.internal`, otherwise the ingress's ACME authority",
+  },
+}
+
+const INGRESS: Notes = {
+  httpPort: "The port for redirects and for the certificate authority's challenges.",
+  httpsPort: 'The port for HTTPS.',
+  bind: { text: 'The address to listen on, such as `${FLEET_ADDRESS}`.', default: 'every address' },
+  dns: {
+    text: 'The address and port of `fleetd --dns`, for hosts without the resolver.',
+    default: "the host's resolver",
+  },
+  acme: {
+    text: "The authority that signs the group's public names.",
+    keys: {
+      directory: 'The URL of its ACME directory.',
+      email: 'The contact address of the account.',
+      ca: {
+        text: "The root certificate of the directory's own HTTPS server, in PEM form.",
+        default: 'the public ones',
+      },
+    },
+  },
+}
+
 const RUN: Notes = {
   command: { text: `${PROGRAM_COMMAND} ${CONTAINER_COMMAND}`, default: "a container image's own; a program needs one" },
   ...PROGRAM,
@@ -26,6 +60,14 @@ const RUN: Notes = {
   network: {
     text: 'With `private`, the app gets an address on the [private network](../guides/private-network.md). Only its own stack reaches it, apart from its `services` and `ports`. The checks and services of a container then use its own ports.',
     default: '`private` in a `stack`, otherwise `host`',
+  },
+  domains: {
+    text: 'The URLs that the [ingress](../guides/https.md) serves over HTTPS, each as `NAME`, `NAME/PATH` or a section. A URL belongs to one app of a group.',
+    keys: DOMAIN,
+  },
+  ingress: {
+    text: "Makes this app, whose `source` is Caddy, its group's [ingress](../guides/https.md#your-own-ingress). `deploy` supplies the command, the ports and a check.",
+    keys: INGRESS,
   },
   secrets:
     'The names of the secrets that the program gets as environment variables. Store each with `fleetctl secret set NAME`. A name cannot be in `env` too.',
@@ -125,7 +167,7 @@ function allowEmpty(key: Key): Key {
   const { name, shape, isRequired } = key
   return {
     ...key,
-    mayBeEmpty: name !== 'placement' && !isRequired,
+    mayBeEmpty: !NEVER_DROPPED.includes(name) && !isRequired,
     shape: name === 'run' && shape.kind === 'section' ? { ...shape, keys: shape.keys.map(allowEmpty) } : shape,
   }
 }

@@ -21,7 +21,8 @@ export const ROLLOUT: Notes = {
   },
   order: {
     text: 'With `start-first`, a host starts the new release beside the old one, and moves the traffic once it is healthy. The old one stops after `minHealthy`. Services and checks must use `${FLEET_PORT}`, unless the app is on the private network. Both instances share `FLEET_DATA`. Restarts and rollbacks follow the order of the release that they start.',
-    default: '`stop-first`',
+    default:
+      '`start-first` for an app with `domains` and no data, if it can run twice on a host; otherwise `stop-first`',
   },
   coordination: {
     text: "With `group`, each host asks the group's voters for its turn. With `local`, it updates as soon as it has the plan, with no budget, canaries or waves. `local` is only for intermittent hosts or a host that is alone in its group, and cannot be used with `placement`, `preDeploy` or `jobs`.",

@@ -20,6 +20,7 @@ const VARIABLES: Readonly<Record<(typeof settings.HOST_VARIABLES)[number] | 'FLE
   FLEET_IMAGE_CURRENT: 'The digest of the release in the current slot.',
   FLEET_SLOT: 'The name of the current slot, not its path.',
   FLEET_PRIVATE_ADDRESS: "The instance's address, if the app is on the private network.",
+  FLEET_INGRESS: "The directory with Caddy's configuration and certificates, if the app is an ingress.",
   FLEET_PORT:
     'A free port from 20000 to 23999 for this instance, if the settings name the variable. It can also be the `port` of a service.',
 }

@@ -10,9 +10,12 @@ import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 /** The subdirectory of FLEET_DATA that holds named volumes. */
 const VOLUMES = 'volumes'
 
-/** A container mount. `source` is relative to FLEET_DATA for kind `data`, absolute for `host`, and otherwise empty. */
+/**
+ * A container mount. `source` is relative to FLEET_DATA for kind `data`. It is absolute for `host` and for `daemon`, a
+ * directory that fleetd provides. Otherwise it is empty.
+ */
 export interface Mount {
-  readonly kind: 'data' | 'host' | 'scratch' | 'anonymous'
+  readonly kind: 'data' | 'host' | 'daemon' | 'scratch' | 'anonymous'
   readonly source: string
   readonly target: string
   readonly options: readonly string[]

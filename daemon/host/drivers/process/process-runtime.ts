@@ -56,6 +56,11 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     }
   }
 
+  async function admitIngress({ run }: ProgramInstance, account: Shell['account']): Promise<void> {
+    if (run.ingress !== undefined && account !== undefined)
+      await host.ingress.admit(account.gid).catch(unlessUnwritable)
+  }
+
   function oneOff(id: string): OneOff {
     const own = new LimitGroup(`run-${id}`, layer)
     return {
@@ -99,6 +104,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
         await chownPrivateFiles(instance.slot, account).catch(unlessUnwritable)
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
       await prepareData(data, account).catch(unlessUnwritable)
+      await admitIngress(instance, account)
       return { ...context, command: argumentsOf(command), lowPorts: instance.fromRelease }
     },
     dataOwner: async instance => (await accountOf(instance))?.uid ?? process.geteuid?.(),

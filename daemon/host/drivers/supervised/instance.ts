@@ -6,6 +6,7 @@ import { foreignAnswer } from '../checks/port-owner.ts'
 import { endpointOf } from '../checks/ports.ts'
 import type { ProgramData } from '../data/program-data.ts'
 import type { ActiveSettings } from '../driver.ts'
+import { configureIngress } from '../ingress.ts'
 import { addressIn, forwardsOf, type PrivateInstance, subnetAround } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import { createProgram, type Program, type ProgramSpec } from '../process/program.ts'
@@ -309,6 +310,7 @@ export class Instance implements MonitoredProgram {
       // if the layer was added to the host's configuration after the slot was staged.
       if (!(await workloads.isConfined(workload))) await context.slots.unshare(place.slot)
       const instance = await this.resolve()
+      await configureIngress(this.layer.init.host, workload, instance)
       const launch = await runtime.invocation(instance)
       return { ...launch, cgroup: (await runtime.limit?.(instance.run, colour)) ?? launch.cgroup }
     }

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import * as z from 'zod'
-import type { Digest } from '../../../../protocol/index.ts'
+import { type Digest, settings } from '../../../../protocol/index.ts'
 import { type OverlapPhase, servingInstance } from '../../../../rollout/index.ts'
 import { PLAIN_FILES, readRecord } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
@@ -120,8 +120,8 @@ export class Instances implements OverlapSteps {
 
   /** Whether the image asks to start first, and can run beside the current one. */
   async isPossible(image: Digest): Promise<boolean> {
-    const { workloads, context, init } = this.layer
-    if (workloads.desired(image).run.order !== 'start-first') return false
+    const { workloads, context, init, data } = this.layer
+    if (!settings.startsFirst(workloads.desired(image).run.order, data.report())) return false
     // The old instance serves nobody, and its fault would count against the new one.
     if (init.host.ports?.problem(init.layer) !== undefined) return false
     const owner = await this.current.dataOwner().catch(() => undefined)

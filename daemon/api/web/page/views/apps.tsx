@@ -117,6 +117,11 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
       )}
       {app.placement !== undefined && <Placed placement={app.placement} hosts={hosts} />}
       {app.data?.problem !== undefined && <p class="problem payload">{app.data.problem}</p>}
+      {app.domains?.map(({ url, problem }) => (
+        <p key={url} class={problem === null ? 'payload' : 'problem payload'}>
+          {problem === null ? url : `${url}: ${problem}`}
+        </p>
+      ))}
       <Bar label={`${app.app} in ${app.group}`} parts={parts} />
       <Legend parts={parts} />
       {rollout !== null && (

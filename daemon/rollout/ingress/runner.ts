@@ -1,0 +1,190 @@
+// Keeps this host's certificates and routes in step with its group's ledger. Every host that holds the ingress's secret
+// does this, so certificates outlive the hosts of the ingress, and a new one of those has them when Caddy starts.
+import * as z from 'zod'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { capabilitiesOf, isReachable, type NodeId, settings, toFleetError } from '../../../protocol/index.ts'
+import type { LedgerValue } from '../../../rollout/index.ts'
+import { everySeconds } from '../../base/every.ts'
+import { timeLimit, withDeadline } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import {
+  type CertificateState,
+  type Certificates,
+  certificateStateSchema,
+  type IngressDirectory,
+  issuerOf,
+  type Order,
+  openCertificates,
+  ownCertificate,
+  stateOf,
+  type Wanted,
+} from '../../host/ingress/index.ts'
+import type { Secrets } from '../../host/secrets/index.ts'
+import { instancesOfService } from '../../host/services/index.ts'
+import type { Network } from '../../network/index.ts'
+import { defineRpc, message } from '../../network/rpc/define.ts'
+import { activeRoutes, type Ingress, type ManifestSource, type Route, readSites } from './sites.ts'
+
+const TIMEOUT_MS = 3_000
+/** How often the files are compared even though nothing has changed, in case they were deleted. */
+const REWRITE_MS = 60_000
+const MAX_MESSAGE = 256 * 1024
+const PENDING: CertificateState = { expires: null, problem: null }
+
+const STATES = defineRpc('certificate-states', {
+  request: message(z.array(z.string().max(253)).max(2 * settings.MAX_DOMAINS), MAX_MESSAGE),
+  response: message(z.array(certificateStateSchema).max(2 * settings.MAX_DOMAINS), MAX_MESSAGE),
+})
+
+export interface IngressRunner {
+  /** Asks a host which certificates its Caddy has for these names. */
+  states(node: NodeId, names: readonly string[], signal: AbortSignal): Promise<readonly CertificateState[]>
+  start(): void
+  stop(): Promise<void>
+}
+
+export interface RunnerInit {
+  readonly network: Network
+  readonly files: IngressDirectory
+  readonly secrets: Pick<Secrets, 'stored'>
+  readonly manifest: ManifestSource
+  /** The last known ledger of this host's group. */
+  value(): LedgerValue | undefined
+}
+
+/** What a host has for one name. `wanted` is absent for a certificate that an operator brought. */
+interface Holding extends CertificateState {
+  readonly pem?: string | undefined
+  readonly wanted?: Wanted<Order>
+}
+
+export async function createIngressRunner(node: NodeContext, init: RunnerInit): Promise<IngressRunner> {
+  const { directory, fleetClock, random, log } = node
+  const { network, secrets } = init
+  const takesPart = (member: MemberSnapshot): boolean =>
+    isReachable(member) && member.class !== 'intermittent' && capabilitiesOf(member).servesDomains
+  const group = (): readonly MemberSnapshot[] => directory.inGroup(node.labels().group)
+  const certificates = await openCertificates({
+    dataDir: node.dataDir.path,
+    network,
+    secrets,
+    hosts: () => [...new Set([network.self, ...group().flatMap(member => (takesPart(member) ? member.id : []))])],
+    knowsGroup: () => init.value()?.voters.every(voter => directory.find(voter) !== undefined) === true,
+    now: fleetClock.now,
+    random,
+    log,
+  })
+  return new Runner(node, init, certificates)
+}
+
+class Runner implements IngressRunner {
+  private readonly stopped = new AbortController()
+  private holdings = new Map<string, Holding>()
+  private written = { content: '', at: 0 }
+  private diskProblem: string | undefined
+  private running: Promise<void> | undefined
+  private cancel: (() => void) | undefined
+
+  constructor(
+    private readonly node: NodeContext,
+    private readonly init: RunnerInit,
+    private readonly certificates: Certificates<Order>,
+  ) {
+    STATES.serve(init.network, names => this.ownStates(names))
+  }
+
+  async states(node: NodeId, names: readonly string[], signal: AbortSignal): Promise<readonly CertificateState[]> {
+    const { network } = this.init
+    return node === network.self
+      ? this.ownStates(names)
+      : STATES.call(network, node, [...names], timeLimit(TIMEOUT_MS, signal))
+  }
+
+  start(): void {
+    this.cancel = everySeconds(1, () => {
+      // A group that never had an ingress pays only for this lookup.
+      if (this.running !== undefined || this.init.secrets.stored(settings.INGRESS_SECRET) === undefined) return
+      this.running = this.update()
+        .catch(error => this.node.log.error({ err: error }, "cannot update the group's domains"))
+        .finally(() => {
+          this.running = undefined
+        })
+    })
+  }
+
+  async stop(): Promise<void> {
+    this.cancel?.()
+    this.stopped.abort()
+    await this.running
+    await this.certificates.stop()
+  }
+
+  private ownStates(names: readonly string[]): CertificateState[] {
+    return names.map(name => {
+      const { expires, problem } = this.holdings.get(name) ?? PENDING
+      return { expires, problem: this.diskProblem ?? problem }
+    })
+  }
+
+  private async update(): Promise<void> {
+    const { directory, labels } = this.node
+    const value = this.init.value()
+    if (value === undefined) return
+    const sites = await withDeadline(this.stopped.signal, TIMEOUT_MS, signal =>
+      readSites(value, this.init.manifest, signal),
+    )
+    const { ingress, isComplete } = sites
+    if (ingress === undefined || this.stopped.signal.aborted) return
+    const isServing = (service: string): boolean =>
+      instancesOfService(directory.all(), service).some(each => each.available && each.group === value.group)
+    const routes = activeRoutes(sites.routes, isServing)
+    const isAnswered = directory
+      .inGroup(labels().group)
+      .some(
+        host => isReachable(host) && host.layers.some(each => each.layer === ingress.app && each.health === 'passing'),
+      )
+    // The route for the whole domain chooses its certificate.
+    const byName = new Map(routes.toSorted((a, b) => b.path.length - a.path.length).map(route => [route.name, route]))
+    const holdings = new Map([...byName].map(([name, route]) => [name, this.holdingFor(route, ingress, isAnswered)]))
+    this.certificates.maintain([...holdings.values()].flatMap(({ wanted }) => wanted ?? []))
+    await this.write(routes, holdings, isComplete)
+    this.holdings = holdings
+  }
+
+  private holdingFor({ name, certificate, generation }: Route, ingress: Ingress, isAnswered: boolean): Holding {
+    const { secrets } = this.init
+    const now = this.node.fleetClock.now()
+    if (certificate !== undefined && certificate !== 'private')
+      return ownCertificate({ name, secret: certificate }, secrets.stored(certificate), now)
+    const { version } = ingress
+    const secret = version && secrets.stored(settings.INGRESS_SECRET, version)
+    if (version === undefined || secret === undefined) return PENDING
+    const order = { name, secret, version, acme: certificate === 'private' ? undefined : ingress.settings.acme }
+    const wanted = {
+      name,
+      issuer: issuerOf(order),
+      generation: Math.max(generation, ingress.generation),
+      canOrder: isAnswered || order.acme === undefined,
+      order,
+    }
+    const entry = this.certificates.entry(wanted)
+    return { ...stateOf(entry, now), pem: entry.certificate?.pem, wanted }
+  }
+
+  private async write(all: readonly Route[], holdings: Map<string, Holding>, isComplete: boolean): Promise<void> {
+    const routes = all.map(({ name, path, service }) => ({ name, path, service }))
+    const certificates = [...holdings].map(([name, { pem }]) => [name, pem] as const)
+    const chain = [...holdings.values()].find(({ wanted, pem }) => pem && wanted && !wanted.order.acme)?.pem
+    const root = chain?.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n/g)?.at(-1)
+    const [content, now] = [JSON.stringify([routes, certificates, isComplete]), this.node.now()]
+    if (content === this.written.content && now - this.written.at < REWRITE_MS) return
+    try {
+      await this.init.files.update({ routes, certificates: new Map(certificates), root, isComplete })
+      this.written = { content, at: now }
+      this.diskProblem = undefined
+    } catch (error) {
+      if (this.diskProblem === undefined) this.node.log.error({ err: error }, "cannot write the ingress's files")
+      this.diskProblem = `its routes and certificates cannot be written: ${toFleetError(error).message}`.slice(0, 1024)
+    }
+  }
+}
