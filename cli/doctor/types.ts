@@ -71,8 +71,8 @@ export interface ReleaseFact {
   readonly dataProblem?: string | undefined
   /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
-  /** Names the hosts on which another app has a port that this app needs. */
   readonly domains?: readonly DomainView[] | undefined
+  /** Names the hosts on which another app has a port that this app needs. */
   readonly portConflicts?: string | undefined
   readonly isContainer: boolean
   readonly runsOn: readonly MemberView['id'][]

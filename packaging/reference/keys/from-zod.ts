@@ -63,6 +63,7 @@ function scalarShape(schema: unknown, { choices, isInterpolated }: Note, path: s
   if (schema instanceof z.ZodLiteral) return { kind: 'constant', value: String(schema.value) }
   if (schema instanceof z.ZodBoolean) return { kind: 'boolean' }
   if (schema instanceof z.ZodString) return { kind: 'text', pattern: jsonOf(schema).pattern, max: boundsOf(schema).max }
+  if (schema instanceof z.ZodStringFormat) return { kind: 'text', pattern: undefined, max: undefined }
   if (!(schema instanceof z.ZodNumber))
     throw new Error(`${path} has a new kind of schema; add it to packaging/reference/keys/from-zod.ts`)
   const isInteger = jsonOf(schema).type === 'integer'

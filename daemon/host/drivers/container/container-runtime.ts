@@ -248,8 +248,10 @@ export class ContainerRuntime implements Runtime {
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
     const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
-    const { path } = this.init.host.ingress
-    if (workload.run.ingress !== undefined) mounts.push({ kind: 'daemon', source: path, target: path, options: ['ro'] })
+    if (workload.run.ingress !== undefined) {
+      const { path } = this.init.host.ingress
+      mounts.push({ kind: 'daemon', source: path, target: path, options: ['ro'] })
+    }
     return { mounts, ports: workload.run.ports.filter(port => !isForwarded(workload.run, port)).map(publishFlag) }
   }
 
