@@ -6,6 +6,8 @@ async function searched(sizes: number[]) {
   const reads = { count: 0 }
   const read = (into: Uint8Array, position: number) => {
     reads.count += 1
+    // The buffer is not initialized, and may hold a key of an earlier test.
+    into.fill(0)
     for (let at = 0; at < Math.min(into.byteLength, 100); at++) into[at] = 1 + position + at
   }
   const files = sizes.map((size, at) => ({
