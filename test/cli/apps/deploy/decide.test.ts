@@ -43,7 +43,7 @@ interface Case extends Partial<Record<keyof Facts, unknown>> {
 /** Decides to deploy v2 over v1. Like the real gathering, it asks the hosts only if the decision needs them. */
 function decided({ hosts = SERVERS, healthcheck = 'present', bundle, rolloutOptions = {}, ...changes }: Case) {
   const facts = {
-    file: { path: 'deploy.yaml' },
+    file: { path: 'deploy.yaml', run: {} },
     group: 'web',
     release: releaseWith(),
     placement: null,
@@ -79,6 +79,8 @@ const MIGRATES = {
   release: releaseWith({ preDeploy: './migrate' }),
   rolloutOptions: { coordination: 'group' },
 } as const
+const DOMAINS = { file: { run: { domains: [{ name: 'nav.example.com' }] } }, neighbours: [] }
+const BEHIND_INGRESS = { ...DOMAINS, neighbours: [{ app: 'edge', isIngress: true }] }
 const TAKEN = { namesakes: [{ digest: digestOf(V1), manifest: V1, hasOtherFiles: true, isOwn: true }] }
 
 test.each<[string, Case, string[]]>([
@@ -109,6 +111,11 @@ test.each<[string, Case, string[]]>([
     { ...MIGRATES, hosts: [OFFLINE], release: releaseWith() },
     [...ROLLS_OUT, 'export'],
   ],
+  ['it has the first domain of its group', DOMAINS, ['add-ingress', ...ROLLS_OUT, 'show-domains']],
+  ['its group has an ingress', BEHIND_INGRESS, [...ROLLS_OUT, 'show-domains']],
+  ['it runs, but the ingress is gone', { ...DOMAINS, ...DEPLOYED }, ['add-ingress', 'report', 'show-domains']],
+  ['it has domains, with --detach', { ...BEHIND_INGRESS, rolloutOptions: { detach: true } }, ROLLS_OUT],
+  ['a deployer key cannot see the ingress', { ...DOMAINS, neighbours: undefined }, [...ROLLS_OUT, 'show-domains']],
 ])('chooses the operations if %s', (_, given, types) => {
   const { operations, asksHosts } = changesFor(given)
   expect(operations.map(({ type }) => type)).toEqual(types)
@@ -130,6 +137,9 @@ test.each<[string, Case, string, string]>([
   ],
   ['no device is online to run preDeploy', { ...MIGRATES, hosts: [OFFLINE, SILENT] }, 'refused', 'preDeploy'],
   ['a local plan would skip preDeploy', { ...MIGRATES, hosts: [DEVICE], rolloutOptions: {} }, 'refused', 'preDeploy'],
+  ['a host cannot run it, before adding an ingress', { ...DOMAINS, hosts: UNFIT }, 'refused', 'port 80 is in use'],
+  ["another app has the ingress's name", { ...DOMAINS, neighbours: [{ app: 'ingress' }] }, 'refused', 'no run.ingress'],
+  ['an ingress would need its own signatures', { ...DOMAINS, rolloutOptions: { sign: 'plan' } }, 'refused', '--sign'],
 ])('refuses a release if %s', (_, given, code, message) => {
   expect(decided(given)).toMatchObject({ type: 'refusal', error: { code, message: expect.stringContaining(message) } })
 })

@@ -47,6 +47,7 @@ test('exposes only allowlisted free-text fields', () => {
   })
   expect([...new Set(shown.filter(path => !NAMES.test(path) && !BLOCKERS.test(path)))].sort()).toEqual([
     '.apps.data.problem',
+    '.apps.domains.url',
     '.apps.hosts.standing.remedy',
     '.chain',
     '.consent.reason',
