@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import type { AppView, MemberView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
+import type { Release } from '../../protocol/index.ts'
 import {
   ledgerStateOf,
   leftRunning,
@@ -42,6 +43,11 @@ async function readReleases(
   const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)
   const reachable = new Map(members.filter(isReachable).map(member => [member.id, member]))
 
+  const failsService = (node: MemberView['id'], { run }: Release): boolean =>
+    reachable
+      .get(node)
+      ?.services.some(({ name, health }) => health === 'failing' && Object.hasOwn(run.services ?? {}, name)) === true
+
   async function releaseOf(view: AppView): Promise<ReleaseFact | undefined> {
     const { app, group, target, hosts } = view
     if (target === null) return undefined
@@ -74,6 +80,9 @@ async function readReleases(
       missingReplicas: missingReplicas(view, ledgerStateOf((await report).voters ?? [], view)),
       dataProblem: view.data?.problem,
       domains: view.domains,
+      failingServices: hosts
+        .filter(({ node, health, problem }) => health === 'passing' && problem !== null && failsService(node, release))
+        .map(({ name, problem }) => `${name}: ${problem}`),
       portConflicts: portConflicts(view),
       overcommitted: overcommittedHosts(view),
       isContainer: kind === 'oci',

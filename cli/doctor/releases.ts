@@ -59,6 +59,14 @@ const domainFindings = ({ app, group, domains = [] }: ReleaseFact): Finding[] =>
       run: `fleetctl status ${app} --group ${group}`,
     }))
 
+const serviceFindings = ({ app, group, failingServices = [] }: ReleaseFact): Finding[] =>
+  failingServices.slice(0, 1).map(first => ({
+    severity: 'problem',
+    what: `app ${app} of group ${group} does not serve on ${plural(failingServices.length, 'host')}, such as ${first}`,
+    mend: 'Fix the cause. The service is back in DNS once its checks pass.',
+    run: `fleetctl logs ${app} --group ${group}`,
+  }))
+
 const RELEASES: Check = {
   name: 'releases',
   inspect(facts) {
@@ -67,6 +75,7 @@ const RELEASES: Check = {
         ...refusalsOf(release),
         ...placementFindings(release),
         ...domainFindings(release),
+        ...serviceFindings(release),
       ])
     return [checkFailed(`the apps of the fleet could not be checked: ${facts.releasesError}`)]
   },

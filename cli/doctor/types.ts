@@ -72,6 +72,8 @@ export interface ReleaseFact {
   /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
   readonly domains?: readonly DomainView[] | undefined
+  /** The problem of each host on which the app is healthy, but one of its services is not. */
+  readonly failingServices?: readonly string[] | undefined
   /** Names the hosts on which another app has a port that this app needs. */
   readonly portConflicts?: string | undefined
   readonly isContainer: boolean

@@ -1,4 +1,5 @@
-# HTTPS in front of one service; see docs/guides/https.md. Run ./fetch first: it adds Caddy, so the hosts need no package.
+# HTTPS from a Caddyfile of your own; see docs/guides/caddyfile.md.
+# Run ./fetch first: it adds Caddy, so the hosts need no package.
 name: ingress
 source: .
 exclude: [fetch]
@@ -13,7 +14,12 @@ run:
     # The Caddyfile lists more settings, with their defaults.
   checks:
     - http: http://${FLEET_ADDRESS}:80/.well-known/ingress-health
-  # Ingress hosts find each other by this name, to pass on the certificate authority's challenges.
   services:
+    # Ingress hosts find each other by this name, to pass on the certificate authority's challenges.
     ingress: { port: 80 }
+    # With this check, "fleetctl status" and "fleetctl doctor" report a host that has no certificate.
+    certificate:
+      port: 80
+      checks:
+        - http: http://${FLEET_ADDRESS}:80/.well-known/ingress-tls
 rollout: { minHealthy: 2s, deadline: 30s }

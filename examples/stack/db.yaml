@@ -1,4 +1,5 @@
 # PostgreSQL, pinned to the host that has its data. See docs/guides/stack.md.
+stack: shop
 name: db
 source: db
 interpolate: true
@@ -8,18 +9,15 @@ run:
   env:
     PATH: /usr/lib/postgresql/15/bin:${PATH}
     PGDATA: ${FLEET_DATA}/data
-    # For psql and pg_dump in "fleetctl run db".
+    # For psql and pg_dump in "fleetctl run shop-db".
     PGHOST: ${FLEET_DATA}
     PGUSER: shop
     PGDATABASE: postgres
-    LISTEN: ${FLEET_ADDRESS}
   secrets: [PGPASSWORD]
   # SIGTERM would wait for every client to disconnect.
   stopSignal: SIGINT
   checks:
     - { exec: pg_isready --quiet, interval: 2s, timeout: 5s }
-  services:
-    db: { port: 5432 }
 rollout: { minHealthy: 1s }
 
 environments:

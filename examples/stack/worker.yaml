@@ -1,11 +1,11 @@
 # Ships the orders that the web app takes. See docs/guides/stack.md.
+stack: shop
 name: worker
 source: shop
 run:
   command: ./manage.py ship
-  user: 60002
   env:
-    PGHOST: db.service.${FLEET_GROUP}.fleet
+    PGHOST: db
   secrets: [PGPASSWORD]
   checks:
     - exec: test "$(find "$FLEET_DATA/heartbeat" -newermt '10 seconds ago')"

@@ -34,7 +34,7 @@ type Cause =
   | { code: 'too-old-for-ledger' | 'too-old-for-releases'; version: string }
   | { code: 'needs-upgrade'; reason: string }
   | { code: 'stopped' | 'layer-limit' | 'not-reported' | 'not-installed' }
-  | { code: 'starting' | 'unhealthy' | 'health-unknown' | 'unselected' }
+  | { code: 'starting' | 'unhealthy' | 'health-unknown' | 'service-failing' | 'unselected' }
   | { code: 'rollout'; generation: number; phase: string }
   | { code: 'held'; reason: string; remedy: Remedy }
   | { code: 'update-failed'; generation: number; remedy: Remedy }
@@ -100,6 +100,7 @@ const WORDINGS: { readonly [Code in HostCause['code']]: Wording<HostCause & { co
     unblock: () => ({ advice: 'repair the host; to see which check fails', command: 'fleetctl status' }),
   },
   'health-unknown': { text: () => 'its health checks are not passing' },
+  'service-failing': { text: () => 'one of its services fails its own checks' },
   'too-old-for-ledger': {
     text: ({ version }) => `its fleetd ${version} is too old for the group's ledger; upgrade it`,
   },

@@ -62,6 +62,16 @@ test('it does so also if the app would not run on the old host', async () => {
   expect(result.stderr).toMatch(/needs a newer fleetd .*upgrade n1/)
 })
 
+test('it refuses run.domains by name, and adds no ingress', async () => {
+  const run = { services: { shop: { port: 3000 } }, domains: ['shop.internal'] }
+  for (const through of [current, old]) {
+    const result = await release(through, 'v2', run)
+    expectExit(result, 5)
+    expect(result.stderr).toMatch(/n0: "domains" needs a newer fleetd .*upgrade n1/)
+    expect(result.stderr).toMatch(/n1: .*domains.*upgrade fleetd/)
+  }
+})
+
 test('the group goes on as before, and takes "network: host"', async () => {
   expect(await running()).toEqual(['n0 shop:v1 passing', 'n1 shop:v1 passing'])
   expectExit(await release(current, 'v2', { network: 'host' }), 0)

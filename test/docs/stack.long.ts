@@ -15,6 +15,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 const NAMES = ['prod1', 'prod2', 'staging1']
 const NEEDS = [
   ...[...NAMESPACES, 'caddy', 'gunicorn', 'hey', 'curl', 'openssl', 'perl', '/usr/lib/postgresql/15/bin/postgres'],
+  ...['nft', 'wg', 'wireguard-go', 'conntrack'],
   ability('Django and psycopg2', '/usr/bin/python3 -c "import django, psycopg2"'),
 ]
 
@@ -23,7 +24,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   let operator: Computer
 
   const type = (line: string, on = operator) => mustType(on, line)
-  const sql = (group: string, query: string) => type(`fleetctl run db --group ${group} -- psql -Atc "${query}"`)
+  const sql = (group: string, query: string) => type(`fleetctl run shop-db --group ${group} -- psql -Atc "${query}"`)
 
   beforeAll(async () => {
     hosts = await office(NAMES)
@@ -48,7 +49,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
 
   test('preDeploy ran once for each deploy, and did not run for the rollback', async () => {
     const read = (name: string) =>
-      type('cat /var/lib/fleetd/layers/web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
+      type('cat /var/lib/fleetd/layers/shop-web/jobs/preDeploy.log 2>&- || :', hosts.computers.get(name))
     const production = (await read('prod1')) + (await read('prod2'))
     expect(production.match(/Running migrations/g)).toHaveLength(3)
     expect(production.match(/Applying orders.0002_note/g)).toHaveLength(1)
@@ -63,10 +64,20 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
       )
     expect([await hostsIn('prod'), await hostsIn('staging')]).toEqual(['prod1\nprod2', 'staging1'])
     expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')
-    const crossing = await operator.type(
-      'fleetctl run db --group staging -- psql -h db.service.prod.fleet -c "SELECT 1"',
-    )
-    expect(crossing).toMatchObject({ code: 2, output: expect.stringContaining('password authentication failed') })
+  })
+
+  test('no database listens on a public address, and only its own stack reaches it', async () => {
+    const listening = async (name: string) =>
+      (await type('ss -Hltn sport = :5432', hosts.computers.get(name))).match(/\S+(?=:5432)/g)
+    const [prod1, prod2, staging1] = await Promise.all(NAMES.map(listening))
+    const isPrivate = [expect.stringMatching(/^10\./)]
+    expect([prod1, prod2, staging1]).toEqual([isPrivate, null, isPrivate])
+    const probe = `/usr/lib/postgresql/15/bin/pg_isready --timeout 2 --username shop --host ${prod1![0]}`
+    const from = async (app: string, group: string) =>
+      (await operator.type(`fleetctl run ${app} --group ${group} -- ${probe}`)).output
+    expect(await from('shop-web', 'prod')).toContain('accepting connections')
+    expect(await from('shop-web', 'staging')).toContain('no response')
+    expect(await from('ingress', 'prod')).toContain('no response')
   })
 
   test('a deploy gives the database a new password', async () => {
@@ -76,7 +87,7 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   })
 
   test('fleetctl run gives a psql prompt in a terminal', async () => {
-    const pty = openPty(operator.commandLine('fleetctl run db --group staging -- psql'))
+    const pty = openPty(operator.commandLine('fleetctl run shop-db --group staging -- psql'))
     await pty.until(/postgres=# $/)
     // Tab completion works only if psql receives each keystroke as it is typed.
     pty.type('SELECT shipped_by FROM orders_o\t')

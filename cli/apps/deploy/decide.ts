@@ -52,7 +52,7 @@ function ingressRefusal({ group, neighbours, release }: Facts, options: DeployOp
 
 function decideForApp(facts: Facts, options: DeployOptions): ChangeSet | Refusal {
   const progress = progressOf(facts)
-  const conflict = progress === 'new' ? versionConflict(facts, facts.namesakes) : undefined
+  const conflict = progress === 'new' ? (stackConflict(facts) ?? versionConflict(facts, facts.namesakes)) : undefined
   if (conflict !== undefined) return { type: 'refusal', warnings: [], error: conflict }
   const general = facts.hasWaited ? [] : releaseWarnings(facts)
   if (progress !== 'new' && !needsReadiness(facts, options))
@@ -83,6 +83,14 @@ const withWarnings = (warnings: readonly string[], changes: ChangeSet): ChangeSe
   ...changes,
   warnings: [...warnings, ...changes.warnings],
 })
+
+/** App b-c of stack a and app c of stack a-b have the same name, and would share their data. */
+function stackConflict({ file, release, running }: Facts): FleetError | undefined {
+  const [before, after] = [running?.release?.run.stack, release.run.stack]
+  if (before === undefined || after === undefined || before === after) return undefined
+  const message = `${file.path}: app ${release.layer} already exists in stack ${before}; choose another name or stack`
+  return new FleetError('conflict', message)
+}
 
 function noHostRefusal({ file, placement, group }: Facts, hosts: readonly Host[]): FleetError | undefined {
   if (hosts.length > 0) return undefined

@@ -51,6 +51,8 @@ export interface Facts extends DeployRequest {
   readonly namesakes: readonly Namesake[]
   readonly app: AppView | undefined
   readonly running: Manifest | undefined
+  /** Before an app's first deploy in a stack, the app that has its name without the stack. */
+  readonly unstacked?: AppView | undefined
   /** The app's newest rollout, unless that has completed. */
   readonly rollout: RolloutStatusView | undefined
   /** Names the hosts that still run the app although `rollout.select` excludes them. */

@@ -1,5 +1,5 @@
 // Reads everything that a deploy decides from. Nothing here changes the fleet.
-import { type Manifest, toFleetError } from '../../../protocol/index.ts'
+import { type Manifest, settings, toFleetError } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { missingBytes } from '../../images/build/index.ts'
 import { readRollout } from '../../rollouts/find.ts'
@@ -64,7 +64,11 @@ export async function gatherFacts(
   const app = await findApp(context, release.layer, group)
   const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
   const built = manifestFor(request, source, options.version, running)
-  const [namesakes, rollout, misplaced, services, daemon] = await Promise.all([
+  const { stack } = release.run
+  const plainName = app === undefined && typeof stack === 'string' && settings.nameInStack(release.layer, stack)
+  const [unstacked, namesakes, rollout, misplaced, services, daemon] = await Promise.all([
+    // A deployer key may not look other apps up.
+    plainName && request.rights.deployer === undefined ? findApp(context, plainName, group) : undefined,
     namesakesOf(context, { group, manifest: built, app }),
     app?.rollout == null ? undefined : readRollout(context, app),
     app && leftRunning(context, app, release),
@@ -82,6 +86,7 @@ export async function gatherFacts(
     namesakes,
     app,
     running,
+    unstacked,
     rollout,
     misplaced,
     services,

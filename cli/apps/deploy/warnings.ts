@@ -13,7 +13,15 @@ export const releaseWarnings = (facts: Facts): string[] => [
   ...(facts.misplaced === undefined ? [] : [`${facts.misplaced}; to stop the app on those hosts, ${USE_PLACEMENT}`]),
   ...droppedVolumes(facts.running?.release, facts.release),
   ...sharedServices(facts),
+  ...renamedByStack(facts),
 ]
+
+const renamedByStack = ({ unstacked, release }: Facts): string[] =>
+  unstacked === undefined
+    ? []
+    : [
+        `"stack" makes ${release.layer} a new app with no data, and app ${unstacked.app} keeps running; if it is to replace that app, copy the data and run "fleetctl undeploy ${unstacked.app}"`,
+      ]
 
 const sharedServices = ({ group, services }: Facts): string[] =>
   services.flatMap(({ service, groups }) => {

@@ -54,6 +54,7 @@ export interface ReleasedService extends Omit<RunSettings['services'][string], '
   readonly address?: string | undefined
   /** The result of the service's own checks. */
   readonly health: Health
+  readonly reason: string
 }
 
 /** The current slot's settings that are needed outside the driver. */

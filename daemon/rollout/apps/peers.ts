@@ -47,6 +47,8 @@ const reportSchema = z.object({
   /** Explains what the layer is waiting for, or why it is idle. */
   explanation: z.string().max(LIMITS.reason),
   warnings: warningsSchema.optional(),
+  /** Set if a service fails its own checks. */
+  failingService: z.string().max(LIMITS.reason).optional(),
   /** The layer's previous image, which is still installed beside the current one. */
   previous: z
     .object({
@@ -157,7 +159,9 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
         if (layer === undefined) return null
         const warnings = shortened(await layer.warnings())
         const reason = layer.health().reason.slice(0, LIMITS.reason)
+        const failingService = layer.failingService()?.slice(0, LIMITS.reason)
         return {
+          ...(failingService && { failingService }),
           status: layer.isGone() ? null : layer.status(),
           reason,
           warnings,

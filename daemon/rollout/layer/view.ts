@@ -17,6 +17,8 @@ export interface LayerView {
   readonly name: string
   status(): LayerStatus
   health(): { health: Health; reason: string }
+  /** Names a service whose own checks fail, with the reason. That does not change the layer's health. */
+  failingService(): string | undefined
   /** Warnings for the operator about the layer's program, which may exist even if the program is healthy. */
   warnings(): Promise<string[]>
   /** If data that the layer's program had on this host is gone, says so. */
@@ -102,6 +104,10 @@ export function createLayerView(
       init.isBuiltIn === true && driver.current().digest === undefined
         ? { health: 'passing', reason: 'fleetd is running from its installed package' }
         : driver.health(),
+    failingService() {
+      const service = driver.settings().services.find(({ health }) => health === 'failing')
+      return service && `its service ${service.name} fails its own checks: ${service.reason}`
+    },
     warnings: async () => (await driver.warnings?.()) ?? [],
     dataLoss: async () => driver.data?.loss(),
     idle: () => machine.view().needsNoPermit,

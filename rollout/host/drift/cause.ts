@@ -55,7 +55,9 @@ export interface HostFacts {
   /** The layer's reported status. Undefined if a release selects this member but the layer does not exist yet. */
   readonly layer: LayerStatus | undefined
   /** The member's own account, if it was queried and answered. `reason` is about its health. */
-  readonly report?: { reason: string; explanation: string; progress: HostProgress } | undefined
+  readonly report?:
+    | { reason: string; explanation: string; progress: HostProgress; failingService?: string | undefined }
+    | undefined
   /** The hosts that use up the disruption budget while this member waits for a permit. */
   readonly blocked?: Blocked | undefined
   /** Set if the member is a device that is offline. */
@@ -80,13 +82,15 @@ export function hostCauseOf(facts: HostFacts): HostCause | undefined {
     const detail = report?.reason ?? (member.layers.length === 1 ? member.reason : undefined)
     return { code: health === 'failing' ? 'unhealthy' : 'health-unknown', detail }
   }
-  if (isUpdated(layer, app)) return undefined
+  const failing: HostCause | undefined =
+    report?.failingService === undefined ? undefined : { code: 'service-failing', detail: report.failingService }
+  if (isUpdated(layer, app)) return failing
   const runs = runningName(layer)
   if (lag !== undefined && lag.code !== 'unselected') return { ...lag, runs }
   // An app has no target until its first rollout completes.
   if (lag === undefined && settled(app).target === null && !isAsInstalled(layer, app))
     return { code: 'converging', state: layer.state, detail: report?.explanation, runs }
-  return layer.settingsChanged === true ? { code: 'settings-changed', layer: layer.layer } : undefined
+  return layer.settingsChanged === true ? { code: 'settings-changed', layer: layer.layer } : failing
 }
 
 /**

@@ -44,6 +44,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
   let first: Daemon
   let pebble: Awaited<ReturnType<typeof startPebble>>
   let agent: Agent
+  let ingressFor: (domain: string) => string
   let ports: Record<'app' | 'http' | 'https', number>
 
   /** Sends one request without retries. Resolves with the response body or a description of the failure. */
@@ -84,9 +85,10 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const secureContext = createSecureContext({ ca: pebble.root })
     agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS, maxFreeSockets: CONNECTIONS, secureContext })
     const listen = { BIND: '${FLEET_ADDRESS}', HTTP_PORT: ports.http, HTTPS_PORT: ports.https }
-    const ingress = copyIngress(join(box.dir, 'ingress'), { DOMAIN, SERVICE: 'web', DNS, ...listen, ...pebble.env })
+    const settings = { SERVICE: 'web', DNS, ...listen, ...pebble.env }
+    ingressFor = domain => copyIngress(join(box.dir, 'ingress'), { DOMAIN: domain, ...settings })
     expectExit(await release('v1'), 0)
-    expectExit(await first.ctl('deploy', ingress), 0)
+    expectExit(await first.ctl('deploy', ingressFor(DOMAIN)), 0)
   }, 300_000)
   afterAll(async () => {
     agent?.destroy()
@@ -153,5 +155,17 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     const answers = new Set<string>()
     for (let count = 0; count < 50; count++) answers.add(await send('GET'))
     expect([...answers]).toEqual(['v2 '])
+  })
+
+  test('a host that gets no certificate is a problem', async () => {
+    const problems = async () => (await first.ctl('status', 'ingress')).stdout.match(/service certificate fails/g) ?? []
+    await expect.poll(problems, SOON).toEqual([])
+    pebble.stop()
+    expectExit(await first.ctl('deploy', ingressFor('n1.node.fleet')), 0)
+    await expect.poll(problems, SOON).not.toEqual([])
+    expect(await first.ctl('doctor')).toMatchObject({
+      code: 1,
+      stdout: expect.stringMatching(/app ingress of group prod does not serve on .*service certificate fails/s),
+    })
   })
 })

@@ -70,8 +70,8 @@ export class HealthMonitor {
   }
 
   /** The result of a service's own checks. */
-  serviceHealth(name: string): Health {
-    return this.checked?.services.get(name)?.health().health ?? 'unknown'
+  serviceHealth(name: string): HealthReport {
+    return this.checked?.services.get(name)?.health() ?? { health: 'unknown', reason: '' }
   }
 
   /** Like `health`, but passing only if every service's checks pass too. */

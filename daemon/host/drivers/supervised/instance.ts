@@ -89,7 +89,7 @@ export class Instance implements MonitoredProgram {
       const port = service.port === settings.OWN_PORT ? this.port : service.port
       // Without an address, the service would be announced at the host's.
       if (port === undefined || (this.run().network === 'private' && this.address === undefined)) return []
-      return [{ ...service, name, port, address: this.address, health: this.monitor.serviceHealth(name) }]
+      return [{ ...service, name, port, address: this.address, ...this.monitor.serviceHealth(name) }]
     })
   }
 

@@ -127,6 +127,12 @@ const UNFIT = [host('n0', { problem: 'port 80 is in use' })]
 test.each<[string, Case, string, string]>([
   ['the version is taken, before asking the hosts', { ...TAKEN, hosts: UNFIT }, 'conflict', 'already exists'],
   ['a host cannot run it, before checking --export', { ...EXPORTS, hosts: UNFIT }, 'refused', 'n0: port 80 is in use'],
+  [
+    'another stack has an app with the same full name',
+    { running: manifestOf('v1', { stack: 'a-b' }), release: releaseWith({ stack: 'a' }) },
+    'conflict',
+    'already exists in stack a-b',
+  ],
   ['no host matches', { ...EXPORTS, hosts: [] }, 'refused', 'deploy.yaml: rollout.select matches no host'],
   ['it is exported for servers', { ...EXPORTS, hosts: SERVERS }, 'refused', 'has no such hosts'],
   [
@@ -147,6 +153,7 @@ test.each<[string, Case, string, string]>([
 test.each<[string, Case, string | undefined]>([
   ['an ordinary deploy', {}, undefined],
   ['notes, even with a refusal', { hosts: [{ ...UNFIT[0], notes: ['low on disk'] }] }, 'n0: low on disk'],
+  ['a stack that gives a deployed app another name', { unstacked: { app: 'db' } }, 'app db keeps running'],
   ['no health check', { healthcheck: 'absent' }, 'has no run.checks'],
   ['a dropped volume', { running: manifestOf('v1', { volumes: ['db:/data'] }) }, 'no longer lists db'],
   ['a service of two groups', { services: [{ service: 'db', groups: ['web', 'eu'] }] }, 'also in group eu'],

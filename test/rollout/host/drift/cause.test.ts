@@ -92,6 +92,10 @@ const CASES: Record<Exclude<HostCause['code'], Elsewhere>, [facts: () => object,
   'not-reported': [() => factsOf(onV1().start('v2'), NO_LAYER), /^it has not reported the app yet/, 'rollout'],
   'not-installed': [() => factsOf(onV1(), NO_LAYER), /^it does not have the app \(.*"fleetctl doctor"/, 'converging'],
   unhealthy: [() => factsOf(onV1(), FAILING), /^the host fails its checks$/],
+  'service-failing': [
+    () => factsOf(onV1(), {}, { report: { ...REPORT, failingService: 'its service https fails' } }),
+    /^its service https fails$/,
+  ],
   'health-unknown': [
     () => factsOf(onV1(), { layers: [running('v1', { health: 'unknown' })] }),
     /checks are not passing$/,

@@ -1,0 +1,163 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { deploy, expectExit, LONG_ENOUGH_TO_FAIL, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
+import { busyboxImage, hostProgram, tarOf } from '../../support/containers.ts'
+import { lacks } from '../../support/needs.ts'
+import { answering, type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts'
+import { allSeeAlive } from '../support.ts'
+import { CADDY, curl, outputOf, SERVER, selfSigned } from './support.ts'
+
+const CHECK = { interval: '1s', timeout: '5s' }
+
+describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deploy adds', { timeout: 240_000 }, () => {
+  let site: Site
+  let [podman, docker, plain, outside] = [] as Machine[]
+
+  /** Saves the root certificate of a host's group, and returns curl's flag for trusting it. */
+  async function trustOf({ daemon }: Machine, group: string): Promise<string> {
+    const { stdout } = await daemon.ctl(
+      'run',
+      'ingress',
+      '--group',
+      group,
+      '--',
+      'sh',
+      '-c',
+      'cat $FLEET_INGRESS/root.crt',
+    )
+    return `--cacert ${join(writeFiles(site.box.dir, { [`${group}.crt`]: stdout }), `${group}.crt`)}`
+  }
+
+  beforeAll(async () => {
+    site = await Site.create()
+    podman = await site.join(await site.plug('podman', 'podman'))
+    docker = await site.join(await site.plug('docker', 'docker'))
+    plain = await site.join(await site.plug('plain', 'program'), { group: 'office' })
+    outside = await site.plug('outside', 'program')
+    await allSeeAlive([podman, docker, plain].map(({ daemon }) => daemon))
+  }, 300_000)
+  afterAll(() => site?.close(), 120_000)
+
+  describe('as a container', () => {
+    let trust: string
+
+    const deployShop = (text: string, more: object = {}, ...flags: string[]) =>
+      site.deploy(
+        {
+          stack: 'shop',
+          name: 'web',
+          hosts: ['docker'],
+          ...answering(80, text),
+          run: { checks: [{ tcp: 80, ...CHECK }], services: { shop: { port: 80 } }, domains: ['shop.internal'] },
+          ...more,
+        },
+        ...flags,
+      )
+    const everyAnswer = (url: string) => Promise.all([podman, docker].map(to => curl(outside, to, url, trust)))
+
+    test('serves a private name on both engines, under one authority', async () => {
+      const image = await busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy', 'version'] })
+      const archive = join(writeFiles(site.box.dir, { 'caddy.tar': await tarOf(image) }), 'caddy.tar')
+      const result = await deployShop('v1', {}, '--caddy', `oci-archive:${archive}`)
+      expectExit(result, 0)
+      expect(result.stdout).toMatch(
+        /group web has no ingress yet.*ingress:\S+ runs on 2 hosts.*^https:\/\/shop\.internal$/ms,
+      )
+      trust = await trustOf(podman, 'web')
+      expect(await everyAnswer('https://shop.internal/')).toEqual(['v1', 'v1'])
+      const redirect = await curl(outside, podman, 'http://shop.internal/a?b', '-w "%{redirect_url}"')
+      expect(redirect).toBe('https://shop.internal/a?b')
+    })
+
+    test('keeps the old release of its app serving while a broken one starts', async () => {
+      const before = docker.sh('docker ps --quiet --filter name=shop-web')
+      expectExit(await deployShop('v2', { script: 'sleep 600', rollout: LONG_ENOUGH_TO_FAIL }), 3)
+      expect(docker.sh('docker ps --quiet --filter name=shop-web')).toBe(before)
+      expect(before).toMatch(/^\w+\s*$/)
+      expect(await everyAnswer('https://shop.internal/')).toEqual(['v1', 'v1'])
+    })
+
+    test('gives a key to no other container or client', async () => {
+      const [files, url] = [join(docker.daemon.dir, 'ingress/files'), '/.well-known/ingress-certificate']
+      expect(readFileSync(join(files, 'certificates/shop.internal'), 'utf8')).toContain('PRIVATE KEY')
+      const password = /caddy:\w+/.exec(readFileSync(join(files, 'caddy.json'), 'utf8'))![0]
+      const request = `http://${docker.address}${url}?server_name=shop.internal`
+      expect(await curl(outside, docker, request, `-u ${password} -w "%{http_code}"`)).toBe('404')
+      expect(await curl(docker, docker, request, '-w "%{http_code}"')).toBe('404')
+      const climbing = '--path-as-is -H "Host: .." -w "%{http_code}"'
+      expect(await curl(outside, docker, 'https://shop.internal/certificates/', `${trust} ${climbing}`)).toBe('404')
+    })
+  })
+
+  describe('as a program', () => {
+    const ctl = (...args: string[]) => podman.daemon.ctl(...args)
+
+    function deployApp(name: string, domains: unknown[], ...flags: string[]) {
+      const directory = writeFiles(join(site.box.dir, 'apps', name), { 'server.js': SERVER, 'package.json': '{}' })
+      const run = {
+        command: [process.execPath, 'server.js'],
+        env: { NAME: name },
+        checks: [{ http: 'http://127.0.0.1:${FLEET_PORT}/', ...CHECK }],
+        services: { [name]: { port: '${FLEET_PORT}' } },
+        domains,
+      }
+      return deploy(podman.daemon, directory, { name, group: 'office', run, rollout: PATIENT }, ...flags)
+    }
+
+    test('is not added by a dry run, or if its Caddy is missing', async () => {
+      const planned = await deployApp('wiki', ['wiki.internal'], '--dry-run')
+      expect(planned.stdout).toMatch(/step 1: .*ingress/)
+      const failed = await deployApp('wiki', ['wiki.internal'], '--caddy', './no-such-caddy')
+      expect(failed).toMatchObject({ code: 2, stderr: expect.stringMatching(/cannot add the ingress.*no-such-caddy/) })
+      expect((await ctl('status', '--group', 'office')).stdout).not.toMatch(/wiki|ingress/)
+    })
+
+    test("routes by the longest path, and has another authority than the other group's", async () => {
+      expectExit(await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY), 0)
+      expectExit(await deployApp('api', ['wiki.internal/api/v1']), 0)
+      const trust = await trustOf(podman, 'office')
+      const paths = ['/', '/api', '/api/v1', '/api/v1/a/b/c/d', '/api/v10', '/api/v1/*[', '/*/v1']
+      expect(await Promise.all(paths.map(path => curl(outside, plain, `https://wiki.internal${path}`, trust)))).toEqual(
+        ['wiki', 'wiki', 'api', 'api', 'wiki', 'api', 'wiki'].map((app, at) => `${app} ${paths[at]}`),
+      )
+      expect(await curl(outside, podman, 'https://shop.internal/', trust)).toMatch(/certificate problem/)
+    })
+
+    test('refuses a URL that another app has', async () => {
+      const result = await deployApp('blog', ['WIKI.internal'])
+      expect(result.code).not.toBe(0)
+      expect(result.stderr).toContain('wiki.internal belongs to app wiki')
+      expect((await ctl('status', '--group', 'office')).stdout).not.toContain('blog')
+    })
+
+    test("serves an operator's certificate, and its renewal with no deploy", async () => {
+      const domains = [{ name: 'blog.example.com', certificate: 'BLOG_TLS' }]
+      expect((await deployApp('blog', domains)).stderr).toContain('group office has no secret BLOG_TLS')
+      for (const file of ['first', 'renewed']) {
+        const { certificate, key } = selfSigned(site.box.dir, file, 'DNS:blog.example.com')
+        const both = [certificate, key].map(path => readFileSync(path, 'utf8')).join('')
+        const path = join(writeFiles(site.box.dir, { 'both.pem': both }), 'both.pem')
+        expectExit(await ctl('secret', 'set', 'BLOG_TLS', '--group', 'office', '--from-file', path), 0)
+        if (file === 'first') expectExit(await deployApp('blog', domains), 0)
+        await expect
+          .poll(() => curl(outside, plain, 'https://blog.example.com/', `--cacert ${certificate}`), SOON)
+          .toBe('blog /')
+      }
+    })
+
+    test("keeps its keys from the host's other users", async () => {
+      const asNobody = 'setpriv --reuid=nobody --regid=nogroup --clear-groups'
+      for (const file of ['certificates.json', 'ingress/files/caddy.json', 'ingress/files/certificates/wiki.internal'])
+        expect(await outputOf(plain, `${asNobody} cat ${join(plain.daemon.dir, file)}`)).toMatch(/Permission denied$/)
+    })
+
+    test('is missed in status once it is undeployed, and the next deploy brings it back', async () => {
+      const trust = await trustOf(podman, 'office')
+      expectExit(await ctl('undeploy', 'ingress', '--group', 'office'), 0)
+      expect((await ctl('status', 'wiki')).stdout).toContain('the group has no ingress; deploy the app again')
+      expectExit(await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY), 0)
+      expect(await curl(outside, plain, 'https://wiki.internal/', trust)).toBe('wiki /')
+    })
+  })
+})
