@@ -2,7 +2,7 @@
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker, MARKER, WORD_BREAK } from './credentials.ts'
 import type { Field } from './field.ts'
-import { formatPort, hostPortOf, isLoopback, isOnAllAddresses } from './ports.ts'
+import { formatPort } from './ports.ts'
 import type { Secrets } from './secrets.ts'
 import type { Command, Service } from './service.ts'
 import { expandInShell, joinWords } from './shell.ts'
@@ -24,7 +24,14 @@ export interface DeployContent {
 /** Matches a dollar sign that does not start a `${FLEET_…}` variable. */
 const DOLLAR = /\$(?!\{FLEET_[A-Z0-9_]+\})/g
 
-export function deployContent(service: Service, secrets: Secrets, group: string | undefined): DeployContent {
+interface Stack {
+  readonly stack: string
+  readonly group: string | undefined
+  readonly services: readonly Service[]
+  readonly secrets: Secrets
+}
+
+export function deployContent(service: Service, { stack, group, services, secrets }: Stack): DeployContent {
   const used = new Set(
     [...service.env].filter(([name, { text }]) => secrets.provides(name, text)).map(([name]) => name),
   )
@@ -41,7 +48,7 @@ export function deployContent(service: Service, secrets: Secrets, group: string 
   const template = (text: string): string =>
     interpolate ? text.replaceAll(DOLLAR, '$$$$').replaceAll(MARKER, marker => `\${${nameOf(marker)}}`) : text
   const variables = Object.fromEntries(env.map(([name, { text }]) => [name, template(text)]))
-  const checks = checksOf(service, nameOf)
+  const checks = checksOf(service, services, nameOf)
   const run = accepted(service, {
     command: Array.isArray(command) ? command.map(template) : command,
     env: variables,
@@ -50,10 +57,9 @@ export function deployContent(service: Service, secrets: Secrets, group: string 
     ...service.run,
     healthcheck: service.replacesImageCheck ? false : undefined,
     checks,
-    services: servicesOf(service),
   })
   const { label, image, placement, deadline } = service
-  const content = { name: label, group, ...image.origin, interpolate, run, placement, rollout: { deadline } }
+  const content = { stack, name: label, group, ...image.origin, interpolate, run, placement, rollout: { deadline } }
   return { content: withoutEmpty(content), secrets: [...used] }
 }
 
@@ -85,25 +91,18 @@ function commandOf(command: Command, nameOf: NameOf): string | string[] | undefi
   return ['sh', '-c', `exec ${line}`]
 }
 
-function checksOf(service: Service, nameOf: NameOf): object[] {
-  const { check, checkTiming, image, listens, ports, field } = service
+function checksOf(service: Service, services: readonly Service[], nameOf: NameOf): object[] {
+  const { name, check, checkTiming, image, listens, ports, field } = service
   if (check !== undefined) return [{ exec: shellLine(check, nameOf), ...checkTiming }]
   if (image.facts.hasHealthcheck || service.replacesImageCheck) return []
-  const port = listens.length === 1 ? ports.find(each => hostPortOf(each, listens[0]!)) : undefined
-  if (port !== undefined)
-    return [{ tcp: `${isOnAllAddresses(port) ? '127.0.0.1' : port.address}:${hostPortOf(port, listens[0]!)}` }]
-  if (ports.length > 0)
+  // A worker's image may expose a port on which the worker never listens.
+  const hasClients =
+    ports.length > 0 ||
+    services.some(({ uses, dependsOn }) => uses.has(service) || (image.software !== undefined && dependsOn.has(name)))
+  if (hasClients && listens.length === 1) return [{ tcp: `localhost:${listens[0]}` }]
+  if (hasClients)
     field.review('the service has no healthcheck; add run.checks, so that a broken release is rolled back')
   return []
-}
-
-function servicesOf({ label, servicePort, ports, listens }: Service): object {
-  const open = ports.filter(each => !isLoopback(each))
-  const [port] = [
-    servicePort ?? [],
-    ...listens.map(inside => open.flatMap(each => hostPortOf(each, inside) ?? [])),
-  ].flat()
-  return port === undefined ? {} : { [label]: { port } }
 }
 
 /** Removes the `run` settings that `deploy` would reject, and records a note for each. */

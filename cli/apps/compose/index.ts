@@ -6,9 +6,8 @@ import { deployContent } from './deploy-file.ts'
 import type { Note } from './field.ts'
 import type { FindImage } from './image.ts'
 import { connect } from './names.ts'
-import { dropUnusedExpose } from './ports.ts'
 import { loadProject } from './project.ts'
-import { readServices } from './read-service.ts'
+import { readServices, stackOf } from './read-service.ts'
 import { Secrets } from './secrets.ts'
 import type { Service } from './service.ts'
 import { dropUnread } from './unsupported.ts'
@@ -43,9 +42,9 @@ export async function convertCompose(files: readonly string[], options: Conversi
   const project = await loadProject(files, options.shell)
   const services = await readServices(project, options.findImage)
   connect(services)
-  for (const service of services) dropUnusedExpose(service)
   const secrets = new Secrets(project.credentials, services)
-  const converted = inOrder(services).map(service => ({ service, ...deployContent(service, secrets, options.group) }))
+  const whole = { stack: stackOf(project), group: options.group, services, secrets }
+  const converted = inOrder(services).map(service => ({ service, ...deployContent(service, whole) }))
   dropUnread(project.root)
   const safe = (text: string): string => plain(project.credentials.replace(text, ({ name }) => `\${${name}}`))
   return {

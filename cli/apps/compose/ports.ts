@@ -2,23 +2,13 @@
 import { settings } from '../../../protocol/index.ts'
 import { hasMarker } from './credentials.ts'
 import type { Field } from './field.ts'
-import type { Image, Port, Service } from './service.ts'
+import type { Image, Port } from './service.ts'
 
 const SHORT = /^(?:(?:(.+):)?([^:]*):)?([^:/]*)(?:\/(.*))?$/s
 
 export function formatPort({ address, published, target, protocol }: Port): string {
   const before = address === undefined ? (published === undefined ? [] : [published]) : [address, published ?? '']
   return [...before, target].join(':') + (protocol === undefined ? '' : `/${protocol}`)
-}
-
-export const isLoopback = ({ address = '' }: Port): boolean => /^(127\.|\[::1\]$)/.test(address)
-export const isOnAllAddresses = ({ address }: Port): boolean => [undefined, '0.0.0.0', '[::]'].includes(address)
-
-/** Returns the host TCP port that maps to container port `inside`, or undefined if there is no fixed mapping. */
-export function hostPortOf({ published, target, protocol }: Port, inside: number): number | undefined {
-  const [first = 0, last = first] = target.split('-').map(Number)
-  if (published === undefined || protocol !== undefined || inside < first || inside > last) return undefined
-  return first === last && published.includes('-') ? undefined : Number.parseInt(published, 10) + inside - first
 }
 
 function portOf(item: Field): Port {
@@ -49,21 +39,6 @@ export function readPorts(service: Field): Port[] {
       )
   }
   return [...ports.values()]
-}
-
-/** Reports the `expose` entries that are still unpublished after the services were connected. */
-export function dropUnusedExpose({ field, ports }: Service): void {
-  for (const item of field.get('expose')?.items() ?? []) {
-    const exposed = portOf(item)
-    if (!ports.some(port => covers(port, exposed)))
-      item.drop('no other service is known to use this port, so it is not published; if one does, add it to run.ports')
-  }
-}
-
-function covers(outer: Port, inner: Port): boolean {
-  const [first = 0, last = first] = outer.target.split('-').map(Number)
-  const ends = inner.target.split('-').map(Number)
-  return outer.protocol === inner.protocol && ends.every(end => end >= first && end <= last)
 }
 
 /** Infers the container's TCP ports from well-known images, the Compose file, or the image's EXPOSE. */

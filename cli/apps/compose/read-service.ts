@@ -1,5 +1,7 @@
 // Parses each service of a Compose project into the intermediate `Service` form.
+import { basename, resolve } from 'node:path'
 import { readCommand, readHealthcheck } from './command.ts'
+import { hasMarker } from './credentials.ts'
 import { readEnvironment } from './environment.ts'
 import type { Field } from './field.ts'
 import { type FindImage, readImage } from './image.ts'
@@ -11,6 +13,21 @@ import { readStorage, type Storage } from './storage.ts'
 import { dropNetworkKeys } from './unsupported.ts'
 
 const MAX_SERVICES = 256
+/** Leaves room for a number that makes the DNS label unique. */
+const MAX_LABEL = 58
+
+/** Names the stack as Compose names the project. */
+export function stackOf({ root, variables, directory }: Project): string {
+  const given = [variables.get('COMPOSE_PROJECT_NAME')?.value, root.get('name')?.text()]
+  return toLabel(given.find(name => name && !hasMarker(name)) ?? basename(resolve(directory)))
+}
+
+const toLabel = (name: string): string =>
+  name
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9-]/g, '-')
+    .slice(0, MAX_LABEL)
+    .replaceAll(/^-+|-+$/g, '') || 'app'
 
 export async function readServices(project: Project, findImage: FindImage): Promise<Service[]> {
   const { root } = project
@@ -71,12 +88,7 @@ async function readService(
 
 function labelFor(name: string, field: Field, earlier: readonly Service[]): string {
   if (!/^[\w.-]+$/.test(name)) throw field.mistake('expected a name of letters, digits, dot, dash or underscore')
-  const plain =
-    name
-      .toLowerCase()
-      .replaceAll(/[._]/g, '-')
-      .slice(0, 58)
-      .replaceAll(/^-+|-+$/g, '') || 'app'
+  const plain = toLabel(name)
   let label = plain
   for (let count = 2; earlier.some(other => other.label === label); count++) label = `${plain}-${count}`
   return label

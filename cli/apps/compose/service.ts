@@ -31,7 +31,7 @@ export interface Image {
 /** The intermediate form of a Compose service during conversion to a deploy file. */
 export interface Service {
   readonly name: string
-  /** The service's app name, which is also its DNS label. */
+  /** The service's name in its stack, which is a DNS label. */
   readonly label: string
   readonly field: Field
   readonly image: Image
@@ -41,11 +41,9 @@ export interface Service {
   readonly checkTiming: Record<string, unknown>
   /** Whether the Compose file disables or replaces the image's own HEALTHCHECK. */
   readonly replacesImageCheck: boolean
-  readonly ports: Port[]
+  readonly ports: readonly Port[]
   /** The container ports that the service is known to listen on, most likely first. */
   readonly listens: readonly number[]
-  /** The host port that other services connect to. */
-  servicePort?: number | undefined
   readonly dependsOn: ReadonlyMap<string, Field>
   /** The other services whose addresses appear in this service's settings. */
   readonly uses: Set<Service>

@@ -1,7 +1,7 @@
 // Explains to the user why each unconverted Compose key was dropped.
 import type { Field } from './field.ts'
 
-const NO_NETWORKS = 'fleetd has no private networks; every service can reach each published port'
+const NO_NETWORKS = 'a stack has one network, on which each service has one name and reaches all others'
 
 /**
  * The reasons why keys are not converted, matched by key path. For a service's keys, the path omits the
@@ -9,8 +9,7 @@ const NO_NETWORKS = 'fleetd has no private networks; every service can reach eac
  */
 const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
   [/^include$/, 'included projects are not converted; run "fleetctl deploy --init FILE" for each'],
-  [/^name$/, 'the project name is not used, because apps are named after their services'],
-  [/^network_mode$/, 'a container always has a network of its own; publish its ports in run.ports'],
+  [/^network_mode$/, "a container is always on its stack's network; publish its ports in run.ports"],
   [/^(networks|external_links)\b/, NO_NETWORKS],
   [/^(extra_hosts|dns|dns_search|dns_opt)$/, "containers always use the DNS settings of their host's container engine"],
   [/^volumes\.[^.]+$/, 'no service uses this volume'],

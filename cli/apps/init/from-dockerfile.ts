@@ -53,6 +53,7 @@ build:
 run:
   ${ports.length > 0 ? `ports: ${quoted(ports)}` : '# ports: ["8080:80"]'}   # HOST:CONTAINER
   ${volumes.length > 0 ? `volumes: ${quoted(volumes)}` : '# volumes: ["data:/var/lib/app"]'}   # each host has its own
+  # network: private   # under a root daemon, lets a new release start beside the old one
   # env: { LOG_LEVEL: info }
   # secrets: [DATABASE_URL]   # set with "fleetctl secret set DATABASE_URL"
 ${checkLines(facts)}

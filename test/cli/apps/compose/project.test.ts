@@ -71,6 +71,7 @@ test('follows extends into another file and resolves paths relative to that file
   const compose = 'services:\n  web:\n    extends: { file: base/common.yaml, service: app }\n    environment: [B=2]\n'
   expect((await convert(compose, { files })).apps).toEqual({
     web: {
+      stack: expect.any(String),
       name: 'web',
       build: { context: 'base/app' },
       run: { user: 'app', env: { A: '1', B: '2' } },

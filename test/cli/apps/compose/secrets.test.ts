@@ -76,7 +76,7 @@ test("replaces a URL's password with a secret reference, but keeps a user name t
   expect(secrets).toMatchObject([{ name: 'POSTGRES_PASSWORD', origin: expect.stringContaining('compose.yaml:5') }])
   expect(apps.db!.run.env).toEqual({ POSTGRES_USER: 'postgres' })
   expect(apps.web!.run).toEqual({
-    env: { URL: 'postgres://postgres:${POSTGRES_PASSWORD}@db.service.${FLEET_GROUP}.fleet/postgres' },
+    env: { URL: 'postgres://postgres:${POSTGRES_PASSWORD}@db/postgres' },
     secrets: ['POSTGRES_PASSWORD'],
   })
 })
@@ -115,6 +115,8 @@ test('keeps escaped dollar signs literal when a variable refers to a secret', as
     web('environment: ["URL=redis://:${TOKEN}@example.com/$$1", HASH=$$2y$$HOME]', 'command: echo $$HOME'),
   )
   expect((await readDeployFile(directory)).written).toEqual({
+    network: 'private',
+    stack: expect.any(String),
     command: ['echo', '$HOME'],
     env: { HASH: '$2y$HOME' },
     envTemplates: { URL: 'redis://:${TOKEN}@example.com/$$1' },

@@ -117,7 +117,7 @@ test.each(['disable: true', 'test: [NONE]', 'test: ok'])(
 
 test('adds a TCP check to a service with one port and no healthcheck', async () => {
   const run = await runOf(web('ports: ["8080:80"]'))
-  expect(run).toMatchObject({ checks: [{ tcp: '127.0.0.1:8080' }], services: { web: { port: 8080 } } })
+  expect(run).toEqual({ ports: ['8080:80'], checks: [{ tcp: 'localhost:80' }] })
 })
 
 test('converts build settings and copies them to services that use the built image', async () => {
