@@ -26,7 +26,7 @@ export async function withDefaultOrder(context: Context, file: DeployFile): Prom
   const place = file.placeOf('run', ...problem.path.map(String))
   warn(
     context,
-    `${place}: each host stops ${file.layer} before it starts the new release, because ${problem.message}. To keep it so, set rollout.order to stop-first`,
+    `${place}: each host stops ${file.layer} before it starts the new release. It cannot start first: ${problem.message}. To silence this, set rollout.order to stop-first`,
   )
   return file
 }
