@@ -55,7 +55,7 @@ const domainFindings = ({ app, group, domains = [] }: ReleaseFact): Finding[] =>
     .map(domain => ({
       severity: 'problem',
       what: domainLine(domain),
-      mend: "The domain must lead to the ingress's hosts, with ports 80 and 443 open. Hosts order certificates again by themselves.",
+      mend: "Fix the cause. For a certificate, the domain must lead to the ingress's hosts, with port 80 open.",
       run: `fleetctl status ${app} --group ${group}`,
     }))
 

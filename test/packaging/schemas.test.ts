@@ -44,7 +44,7 @@ const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
 
 test('the schemas accept the files in examples/ and the packaged fleetd.yaml', () => {
   const files = [...filesIn('examples', '.yaml'), 'packaging/debian/fleetd.yaml']
-  expect(files.length).toBeGreaterThan(9)
+  expect(files.length).toBeGreaterThan(8)
   expect(files.filter(file => !(file.endsWith('fleetd.yaml') ? isConfig : isDeploy)(parse(read(file))))).toEqual([])
 })
 

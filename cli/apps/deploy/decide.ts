@@ -1,5 +1,5 @@
 // Decides what a deploy does. Nothing here reads or writes anything, not even the clock.
-import { FleetError } from '../../../protocol/index.ts'
+import { type AppView, FleetError } from '../../../protocol/index.ts'
 import { plural, size } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
@@ -11,6 +11,7 @@ import { type DeployOptions, type Facts, needsReadiness, type Progress, progress
 import { INGRESS_APP, OFFICIAL_CADDY } from './ingress.ts'
 import { type Host, hostNotes, hostRefusal, listed, rosterOf, takingPart } from './preflight.ts'
 import { digestOf, labelOf } from './release.ts'
+import { isUnderWay } from './roll-out.ts'
 import { supersededBy } from './supersede.ts'
 import { versionConflict } from './versions.ts'
 import { deviceWarnings, releaseWarnings, uncheckedWarnings } from './warnings.ts'
@@ -24,7 +25,7 @@ export function decide(facts: Facts, options: DeployOptions): ChangeSet | Refusa
 function withDomains(changes: ChangeSet, facts: Facts, options: DeployOptions): ChangeSet | Refusal {
   const { group, neighbours, release, hasWaited } = facts
   const { sign, detach } = options.rollout
-  const lacksIngress = !hasWaited && neighbours?.every(({ isIngress }) => !isIngress) === true
+  const lacksIngress = !hasWaited && neighbours?.some(app => app.isIngress && hasStarted(app)) === false
   const error = lacksIngress ? ingressRefusal(facts, options) : undefined
   if (error !== undefined) return { type: 'refusal', warnings: changes.warnings, error }
   const waits = sign === undefined && detach !== true && changes.operations.at(-1)?.type !== 'follow'
@@ -38,8 +39,12 @@ function withDomains(changes: ChangeSet, facts: Facts, options: DeployOptions): 
   return withWarnings(warnings, { ...changes, operations })
 }
 
+/** False if the app's first deploy has failed. */
+const hasStarted = ({ target, rollout }: AppView): boolean =>
+  target !== null || (isUnderWay(rollout) && rollout.phase !== 'paused')
+
 function ingressRefusal({ group, neighbours, release }: Facts, options: DeployOptions): FleetError | undefined {
-  const isTaken = release.layer === INGRESS_APP || neighbours!.some(({ app }) => app === INGRESS_APP)
+  const isTaken = release.layer === INGRESS_APP || neighbours!.some(app => app.app === INGRESS_APP && hasStarted(app))
   if (!isTaken && options.rollout.sign === undefined && options.bundle === undefined) return undefined
   const cause = isTaken
     ? `its app ${INGRESS_APP} has no run.ingress`

@@ -48,6 +48,13 @@ export async function deploy(context: Context, place: string | undefined, flags:
   )
 }
 
+/** Deploys a file on another's behalf. It prints no JSON, which scripts would take for the other's. */
+function deployQuietly(context: Context, path: string): Promise<number> {
+  const nothing = (): void => undefined
+  // With --force, since the cause of an earlier failure may be gone.
+  return deploy(context.json ? { ...context, emit: nothing, show: nothing } : context, path, { force: true })
+}
+
 async function withImpliedSettings(
   context: Context,
   file: DeployFile,
@@ -72,7 +79,7 @@ async function apply(
     return 0
   }
   const code = await execute(
-    { context, signer, deployFile: path => deploy(context, path, {}) },
+    { context, signer, deployFile: path => deployQuietly(context, path) },
     decision.operations,
   ).catch(throwWithRolloutKeys)
   if (code !== 0 || decision.operations.at(-1)?.type !== 'follow') return code

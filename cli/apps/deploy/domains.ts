@@ -12,6 +12,8 @@ import { warn } from './preflight.ts'
 import { announce } from './report.ts'
 
 const CERTIFICATE_WAIT_MS = 45_000
+/** How long a problem may be due to news of the rollout that has not reached every host yet. */
+const SETTLE_MS = 3_000
 const POLL_MS = 500
 
 export const hasDomains = ({ run }: DeployFile): boolean => (run.domains?.length ?? 0) > 0
@@ -50,7 +52,8 @@ export async function showDomains(context: Context, app: string, group: string):
   for (const start = performance.now(); ; await sleep(POLL_MS, undefined, { signal: context.signal })) {
     // The deploy has succeeded, so a failed lookup does not change the exit code.
     const { domains = [] } = (await findApp(context, app, group).catch(() => undefined)) ?? {}
-    if (domains.some(({ state }) => state === 'pending') && performance.now() - start < CERTIFICATE_WAIT_MS) continue
+    const patience = { ready: 0, pending: CERTIFICATE_WAIT_MS, failing: SETTLE_MS }
+    if (domains.some(({ state }) => performance.now() - start < patience[state])) continue
     for (const domain of domains) (domain.state === 'ready' ? announce : warn)(context, domainLine(domain))
     return
   }

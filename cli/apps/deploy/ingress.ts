@@ -51,6 +51,12 @@ async function impliedSettings(
     const ports = [httpPort, httpsPort].map(port => `${address === undefined ? '' : `${address}:`}${port}:${port}`)
     return { command: ['caddy', ...run], ports, checks }
   }
+  // Caddy's files are opened to the group of its user, which a named user may share with other apps.
+  if (![undefined, 'auto'].includes(file.written.user as string | undefined))
+    throw new FleetError(
+      'bad-input',
+      `${file.placeOf('run', 'user')}: an ingress needs a user of its own, to keep its keys from other apps; remove run.user`,
+    )
   const isProgram = await stat(resolve(dirname(file.path), file.source)).then(
     info => info.isFile() && !/\.(zip|tgz|tar(\.\w+)?)$/.test(file.source),
     () => false,

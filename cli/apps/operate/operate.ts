@@ -19,7 +19,7 @@ import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { assertMayDeploy } from '../../trust/authority.ts'
 import { type Signer, signerOf, signsAlone } from '../../trust/signer.ts'
 import { isOffline } from '../deploy/devices.ts'
-import { preflight, rosterOf, takingPart } from '../deploy/preflight.ts'
+import { preflight, rosterOf, takingPart, warn } from '../deploy/preflight.ts'
 import { labelOf, manifestOf, publish, releaseManifest } from '../deploy/release.ts'
 import { announce, appReport } from '../deploy/report.ts'
 import { isUnderWay, rollOut, withAppDefaults } from '../deploy/roll-out.ts'
@@ -194,6 +194,7 @@ export async function undeploy(
   const signer = await signerFor(context, app)
   const command = { app, signer, flags }
   await checkExport(context, command)
+  if (app.isIngress) warn(context, `this stops every domain of group ${group}, until a deploy adds an ingress again`)
   const empty = openTree([], new Warnings())
   const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
   const release = {

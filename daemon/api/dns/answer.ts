@@ -116,9 +116,12 @@ function ofLabels(asked: string, lookup: Lookup): DnsResult {
   const node = below('node', labels)
   if (node !== undefined) return ofNode(node, lookup)
   if (/\.(stack|instance)$/.test(labels) && lookup.group === undefined) return ofPrivateName(labels, lookup)
+  // The ingress asks for two services at once while a rollout moves a URL from one to the other.
+  const either = /^([a-z0-9-]+)\._or\.([a-z0-9-]+)\.service$/.exec(labels)?.slice(1)
+  if (either !== undefined && lookup.question.type === 'SRV') return ofServices(either, 'tcp', lookup)
   const [, strict, protocol, plain] = /^(?:_([a-z0-9-]+)\._(tcp|udp)|([a-z0-9-]+))\.service$/.exec(labels) ?? []
   const service = strict ?? plain
-  return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, lookup)
+  return service === undefined ? none(RCODE.unknown) : ofServices([service], protocol, lookup)
 }
 
 /** Answers `APP.STACK.stack`, `instances.APP.STACK.stack` and `10-48-1-18.instance`. */
@@ -146,19 +149,21 @@ function ofNode(node: string, { question: { name: asked, type }, members, group 
   return some(answers)
 }
 
-function ofService(service: string, protocol: string | undefined, lookup: Lookup): DnsResult {
+function ofServices(services: readonly string[], protocol: string | undefined, lookup: Lookup): DnsResult {
   const { question, members, random, self, group, names } = lookup
   const { name, type } = question
-  const all = rankedInstances(members, service, self).filter(
-    instance =>
-      instance.protocol === (protocol ?? instance.protocol) &&
-      instance.group === (group ?? instance.group) &&
-      (instance.address === undefined || instance.group === names?.group()),
-  )
+  const all = services
+    .flatMap(service => rankedInstances(members, service, self))
+    .filter(
+      instance =>
+        instance.protocol === (protocol ?? instance.protocol) &&
+        instance.group === (group ?? instance.group) &&
+        (instance.address === undefined || instance.group === names?.group()),
+    )
   // A private service has one address, which stays while its instances come and go.
   const isPrivate =
     type !== 'SRV' && (group ?? names?.group()) === names?.group() && all.every(each => each.address !== undefined)
-  const stable = isPrivate ? names?.lookUp(`${service}.service`) : undefined
+  const stable = isPrivate ? names?.lookUp(`${services[0]}.service`) : undefined
   if (stable !== undefined) return some(addressesOf(name, type, { v4: stable.address, v6: undefined }))
   // Only an unknown service gets NXDOMAIN. A service whose instances are all unhealthy gets an empty answer.
   if (all.length === 0) return none(RCODE.unknown)

@@ -25,7 +25,7 @@ import {
   serviceClashes,
 } from '../../rollout/apps/index.ts'
 import { findImage } from '../../rollout/index.ts'
-import { assertMayClaimDomains } from '../../rollout/ingress/index.ts'
+import { assertMayClaimDomains, assertServicesAreOwn } from '../../rollout/ingress/index.ts'
 import type { ClusterDeps, ImageDeps, ServerDeps } from '../deps.ts'
 import type { Deployers } from '../http/index.ts'
 
@@ -57,11 +57,16 @@ export async function checkServicesAndStack(
   const clashes = await serviceClashes(release, group, lookup, signal)
   const place = { layer: release.layer, group }
   const deployer = grants && delegateOf(grants, place)
-  await assertMayClaimDomains(release, deployer, { value: lookup.ledger(group), manifest: lookup.manifest }, signal)
+  const ledger = { value: lookup.ledger(group), manifest: lookup.manifest }
+  await assertMayClaimDomains(release, deployer, ledger, signal)
   if (deployer !== undefined) {
     assertMayOffer(clashes, deployer, place)
     await assertMayJoinStack(release, undefined, deployer, place, lookup, signal)
   }
+  const shared = clashes
+    .filter(({ others }) => others.some(other => other.group === group))
+    .map(({ service }) => service)
+  await assertServicesAreOwn(release, shared, ledger, signal)
   return clashes.flatMap(clash => clashWarning(clash, place) ?? [])
 }
 

@@ -11,6 +11,7 @@ import {
 import { type App, appsOf, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isByOperator, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import { declaredBy } from '../../rollout/ingress/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -56,14 +57,17 @@ async function usageOf(
   const releases = await Promise.all(
     (known === undefined ? [] : appsOf(known).flatMap(usesOf)).map(async use => {
       const manifest = await appPeers.manifest(use.image, signal)
-      return { ...use, isKnown: manifest !== undefined, version: manifest?.release?.secrets[name] }
+      const release = manifest?.release
+      const isCertificate = release && declaredBy(release).domains.some(({ certificate }) => certificate === name)
+      return { ...use, isKnown: manifest !== undefined, version: release?.secrets[name], isCertificate }
     }),
   )
   const users = releases.filter(({ version }) => typeof version === 'string')
+  const served = releases.filter(({ isCertificate }) => isCertificate)
   const unknown = releases.find(({ isCurrent, isKnown }) => isCurrent && !isKnown)
   return {
     versions: [...new Set(users.map(({ version }) => version!))],
-    apps: [...new Set(users.filter(({ isCurrent }) => isCurrent).map(({ app }) => app))],
+    apps: [...new Set([...users, ...served].filter(({ isCurrent }) => isCurrent).map(({ app }) => app))],
     lookupError:
       ledger === null
         ? new FleetError('no-quorum', `the ledger of group ${group} has no quorum`)

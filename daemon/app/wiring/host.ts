@@ -218,8 +218,10 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     files: new IngressDirectory(config.dataDir),
     secrets,
     manifest: appPeers.manifest,
+    variables: programHost.variables,
     value: () => ledger.known(node.labels().group),
   })
+  ledger.subscribe(() => ingress.changed())
   const releaseLayers = createReleaseLayers(node, {
     peers: appPeers,
     acceptsReleases,

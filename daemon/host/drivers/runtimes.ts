@@ -1,6 +1,7 @@
 import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
 import { FREE_PORTS } from './free-ports.ts'
+import { ingressSecretIn, ingressSecretOf } from './ingress.ts'
 import { addressIn, checkingContainer, networkPlaceOf, requireNetwork } from './private-network.ts'
 import { isOwnUser, isRoot, OWN_USER, withOwnId } from './process/accounts.ts'
 import type { Colour } from './process/colours.ts'
@@ -60,8 +61,10 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
   /** The ingress gets what it needs in files, and not the secret from which all of its group's keys follow. */
   async function secretsFor({ run, secrets }: Workload, signal: AbortSignal): Promise<Record<string, string>> {
     const all = await host.secrets.resolve(secrets, signal)
+    if (run.ingress === undefined) return all
+    ingressSecretIn(all)
     const { [settings.INGRESS_SECRET]: _, ...others } = all
-    return run.ingress === undefined ? all : others
+    return others
   }
 
   return {
@@ -70,6 +73,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       const place = networkPlaceOf(layer, { runtime, run })
       if (place !== undefined) await requireNetwork(host.network).verify(place)
       if (run.ingress !== undefined) host.ingress.verify(run.ingress)
+      // A dry run has not created the secret yet.
+      if (run.ingress !== undefined && settings.INGRESS_SECRET in secrets) await ingressSecretOf(host, secrets)
       const variables = await hostVariables()
       const [missing] = fromRelease ? missingTags(run, variables) : []
       if (missing !== undefined)

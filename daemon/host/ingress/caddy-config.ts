@@ -22,6 +22,7 @@ export interface CaddySettings extends Pick<settings.IngressSettings, 'httpPort'
 
 const hostAndPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`
 const isWildcard = (bind: string): boolean => ['', '0.0.0.0', '::'].includes(bind)
+export const localAddressOf = (bind = ''): string => (isWildcard(bind) ? '127.0.0.1' : bind)
 const matching = (placeholder: string, pattern: string, name?: string): object => ({
   vars_regexp: { [placeholder]: { name, pattern } },
 })
@@ -33,7 +34,7 @@ const IS_DOMAIN = matching('{http.request.host}', '^[a-z0-9][a-z0-9.-]*$')
 
 export function caddyConfig(given: CaddySettings): object {
   const { bind = '', httpPort, httpsPort, password } = given
-  const self = hostAndPort(isWildcard(bind) ? '127.0.0.1' : bind, httpPort)
+  const self = hostAndPort(localAddressOf(bind), httpPort)
   const url = `http://${CERTIFICATE_USER}:${password}@${self}${CERTIFICATE_PATH}`
   const server = (port: number, routes: object[]): object => ({
     listen: [hostAndPort(bind, port)],
@@ -102,7 +103,7 @@ function secureRoutes(given: CaddySettings): object[] {
     (_, at) => `/{http.request.host}${segments.slice(0, segments.length - at).join('')}/${SERVICE_PREFIX}*`,
   )
   const proxied = {
-    match: [matching('{http.matchers.file.relative}', `/${SERVICE_PREFIX}([a-z0-9-]+)$`, 'service')],
+    match: [matching('{http.matchers.file.relative}', `/${SERVICE_PREFIX}([a-z0-9._-]+)$`, 'service')],
     handle: [reverseProxy(given)],
   }
   // A segment that no route can have ends the match, so a request's text never becomes part of a glob.

@@ -109,6 +109,12 @@ export class Certificates<Order = unknown> {
     return { entry: this.entry(entry), isGranted }
   }
 
+  /** Deletes every certificate and key. */
+  async clear(): Promise<void> {
+    this.entries.clear()
+    await this.init.save([])
+  }
+
   async stop(): Promise<void> {
     this.stopped.abort()
     await Promise.all([...this.searches.values()].map(({ running }) => running))

@@ -6,7 +6,7 @@
 //       root.crt                      the group's private authority
 //       certificates/NAME             a chain and its key
 //       routes/NAME/PATH/@SERVICE     an empty file
-import { chmod, chown, mkdir, readdir, rm, rmdir } from 'node:fs/promises'
+import { chmod, chown, mkdir, readdir, rm, rmdir, stat } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { FleetError, type settings } from '../../../protocol/index.ts'
 import { INGRESS, readIfThere, unlessMissing, writeDurably } from '../../base/state/index.ts'
@@ -63,6 +63,11 @@ export class IngressDirectory {
   async admit(gid: number): Promise<void> {
     await chown(dirname(this.path), -1, gid)
     await chmod(dirname(this.path), 0o710)
+  }
+
+  /** False if the routes were deleted. */
+  async hasRoutes(): Promise<boolean> {
+    return (await unlessMissing(stat(join(this.path, ROUTES)))) !== undefined
   }
 
   /** Adds before it removes, so that a request never finds its route missing. */

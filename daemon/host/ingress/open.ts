@@ -30,8 +30,10 @@ export interface Order extends IssueInput {
   readonly version: Digest
 }
 
+const issuerPrefix = (version: Digest): string => version.slice(0, 32)
+
 export const issuerOf = ({ version, acme }: Pick<Order, 'version' | 'acme'>): string =>
-  sha256(encode([version, acme?.directory ?? null])).slice(0, 32)
+  issuerPrefix(version) + sha256(encode(acme?.directory ?? null)).slice(0, 16)
 
 export interface OpenInit extends Pick<CertificatesInit<Order>, 'hosts' | 'knowsGroup' | 'now' | 'random' | 'log'> {
   readonly dataDir: string
@@ -65,7 +67,10 @@ export async function openCertificates({ dataDir, network, secrets, ...init }: O
   EXCHANGE.serve(network, async ({ version, sealed }, from) => {
     const secret = secrets.stored(settings.INGRESS_SECRET, version)
     if (secret === undefined) return null
-    const reply = await certificates.answer(from, opened(REQUEST, secret, contextOf('request', from, self), sealed))
+    const request = opened(REQUEST, secret, contextOf('request', from, self), sealed)
+    // A host that has only an earlier version of the secret must not reach the certificates of a later one.
+    if (!request.entry.issuer.startsWith(issuerPrefix(version))) return null
+    const reply = await certificates.answer(from, request)
     return seal(secret, contextOf('reply', from, self), REPLY.encode(reply))
   })
   return certificates

@@ -11,34 +11,41 @@ import {
   type CertificateState,
   type Certificates,
   certificateStateSchema,
+  handshakeProblem,
   type IngressDirectory,
   issuerOf,
   type Order,
   openCertificates,
   ownCertificate,
+  type Probe,
   stateOf,
+  upstreamProblem,
   type Wanted,
 } from '../../host/ingress/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
-import { instancesOfService } from '../../host/services/index.ts'
 import type { Network } from '../../network/index.ts'
 import { defineRpc, message } from '../../network/rpc/define.ts'
 import { activeRoutes, type Ingress, type ManifestSource, type Route, readSites } from './sites.ts'
 
-const TIMEOUT_MS = 3_000
-/** How often the files are compared even though nothing has changed, in case they were deleted. */
-const REWRITE_MS = 60_000
+const TIMEOUT_MS = 4_000
+/** How long a route that passed its test is not tested again. */
+const TESTED_MS = 5_000
 const MAX_MESSAGE = 256 * 1024
 const PENDING: CertificateState = { expires: null, problem: null }
 
-const STATES = defineRpc('certificate-states', {
-  request: message(z.array(z.string().max(253)).max(2 * settings.MAX_DOMAINS), MAX_MESSAGE),
+const askedSchema = z.object({ name: z.string().max(253), service: z.string().max(253) })
+type Asked = z.infer<typeof askedSchema>
+
+const STATES = defineRpc('domain-states', {
+  request: message(z.array(askedSchema).max(2 * settings.MAX_DOMAINS), MAX_MESSAGE),
   response: message(z.array(certificateStateSchema).max(2 * settings.MAX_DOMAINS), MAX_MESSAGE),
 })
 
 export interface IngressRunner {
-  /** Asks a host which certificates its Caddy has for these names. */
-  states(node: NodeId, names: readonly string[], signal: AbortSignal): Promise<readonly CertificateState[]>
+  /** Asks a host whether its Caddy can serve these routes. */
+  states(node: NodeId, routes: readonly Asked[], signal: AbortSignal): Promise<readonly CertificateState[]>
+  /** Call when a ledger has changed. */
+  changed(): void
   start(): void
   stop(): Promise<void>
 }
@@ -48,6 +55,8 @@ export interface RunnerInit {
   readonly files: IngressDirectory
   readonly secrets: Pick<Secrets, 'stored'>
   readonly manifest: ManifestSource
+  /** The FLEET_ variables of this host. */
+  variables(): Promise<Record<string, string>>
   /** The last known ledger of this host's group. */
   value(): LedgerValue | undefined
 }
@@ -80,7 +89,11 @@ export async function createIngressRunner(node: NodeContext, init: RunnerInit): 
 class Runner implements IngressRunner {
   private readonly stopped = new AbortController()
   private holdings = new Map<string, Holding>()
-  private written = { content: '', at: 0 }
+  private routes: readonly Route[] = []
+  private ingress: Ingress | undefined
+  private readonly tests = new Map<string, Promise<string | undefined>>()
+  private hadSecret = false
+  private written = ''
   private diskProblem: string | undefined
   private running: Promise<void> | undefined
   private cancel: (() => void) | undefined
@@ -90,26 +103,31 @@ class Runner implements IngressRunner {
     private readonly init: RunnerInit,
     private readonly certificates: Certificates<Order>,
   ) {
-    STATES.serve(init.network, names => this.ownStates(names))
+    STATES.serve(init.network, routes => this.ownStates(routes))
   }
 
-  async states(node: NodeId, names: readonly string[], signal: AbortSignal): Promise<readonly CertificateState[]> {
+  async states(node: NodeId, routes: readonly Asked[], signal: AbortSignal): Promise<readonly CertificateState[]> {
     const { network } = this.init
     return node === network.self
-      ? this.ownStates(names)
-      : STATES.call(network, node, [...names], timeLimit(TIMEOUT_MS, signal))
+      ? this.ownStates(routes)
+      : STATES.call(network, node, [...routes], timeLimit(TIMEOUT_MS, signal))
   }
 
   start(): void {
-    this.cancel = everySeconds(1, () => {
-      // A group that never had an ingress pays only for this lookup.
-      if (this.running !== undefined || this.init.secrets.stored(settings.INGRESS_SECRET) === undefined) return
-      this.running = this.update()
-        .catch(error => this.node.log.error({ err: error }, "cannot update the group's domains"))
-        .finally(() => {
-          this.running = undefined
-        })
-    })
+    this.cancel = everySeconds(1, () => this.changed())
+  }
+
+  changed(): void {
+    if (this.cancel === undefined || this.running !== undefined || this.stopped.signal.aborted) return
+    const hasSecret = this.init.secrets.stored(settings.INGRESS_SECRET) !== undefined
+    // A group that never had an ingress pays only for this lookup.
+    if (!hasSecret && !this.hadSecret) return
+    this.hadSecret = hasSecret
+    this.running = (hasSecret ? this.update() : this.forget())
+      .catch(error => this.node.log.error({ err: error }, "cannot update the group's domains"))
+      .finally(() => {
+        this.running = undefined
+      })
   }
 
   async stop(): Promise<void> {
@@ -119,11 +137,46 @@ class Runner implements IngressRunner {
     await this.certificates.stop()
   }
 
-  private ownStates(names: readonly string[]): CertificateState[] {
-    return names.map(name => {
-      const { expires, problem } = this.holdings.get(name) ?? PENDING
-      return { expires, problem: this.diskProblem ?? problem }
-    })
+  private ownStates(asked: readonly Asked[]): Promise<CertificateState[]> {
+    return Promise.all(
+      asked.map(async route => {
+        const { expires, problem } = this.holdings.get(route.name) ?? PENDING
+        const known = this.diskProblem ?? problem
+        return { expires, problem: known ?? (expires === null ? null : ((await this.routeProblem(route)) ?? null)) }
+      }),
+    )
+  }
+
+  private async routeProblem({ name, service }: Asked): Promise<string | undefined> {
+    const { ingress } = this
+    if (ingress === undefined || !this.routes.some(route => route.name === name && route.service === service))
+      return undefined
+    const variables = await this.init.variables()
+    const bind = ingress.settings.bind && settings.expand(ingress.settings.bind, variable => variables[variable])
+    const probe: Probe = { ...ingress.settings, bind, app: ingress.app, group: this.node.labels().group }
+    const problems = await Promise.all([
+      this.tested(`name ${name}`, () => handshakeProblem(probe, name)),
+      this.tested(`service ${service}`, () => upstreamProblem(probe, service)),
+    ])
+    return problems.find(problem => problem !== undefined)
+  }
+
+  /** Shares one run of a test between all who ask, and remembers a success for a while. */
+  private tested(key: string, test: () => Promise<string | undefined>): Promise<string | undefined> {
+    const result =
+      this.tests.get(key) ??
+      test().then(problem => {
+        setTimeout(() => this.tests.delete(key), problem === undefined ? TESTED_MS : 0).unref()
+        return problem
+      })
+    this.tests.set(key, result)
+    return result
+  }
+
+  /** The secret was removed, or this host has moved to another group. */
+  private async forget(): Promise<void> {
+    await this.write([], new Map(), true)
+    await this.certificates.clear()
   }
 
   private async update(): Promise<void> {
@@ -134,10 +187,9 @@ class Runner implements IngressRunner {
       readSites(value, this.init.manifest, signal),
     )
     const { ingress, isComplete } = sites
-    if (ingress === undefined || this.stopped.signal.aborted) return
-    const isServing = (service: string): boolean =>
-      instancesOfService(directory.all(), service).some(each => each.available && each.group === value.group)
-    const routes = activeRoutes(sites.routes, isServing)
+    if (this.stopped.signal.aborted) return
+    if (ingress === undefined) return isComplete ? this.write([], new Map(), true) : undefined
+    const routes = activeRoutes(sites.routes)
     const isAnswered = directory
       .inGroup(labels().group)
       .some(
@@ -149,6 +201,8 @@ class Runner implements IngressRunner {
     this.certificates.maintain([...holdings.values()].flatMap(({ wanted }) => wanted ?? []))
     await this.write(routes, holdings, isComplete)
     this.holdings = holdings
+    this.routes = routes
+    this.ingress = ingress
   }
 
   private holdingFor({ name, certificate, generation }: Route, ingress: Ingress, isAnswered: boolean): Holding {
@@ -176,11 +230,12 @@ class Runner implements IngressRunner {
     const certificates = [...holdings].map(([name, { pem }]) => [name, pem] as const)
     const chain = [...holdings.values()].find(({ wanted, pem }) => pem && wanted && !wanted.order.acme)?.pem
     const root = chain?.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n/g)?.at(-1)
-    const [content, now] = [JSON.stringify([routes, certificates, isComplete]), this.node.now()]
-    if (content === this.written.content && now - this.written.at < REWRITE_MS) return
+    const { files } = this.init
+    const content = JSON.stringify([routes, certificates, isComplete])
+    if (content === this.written && (routes.length === 0 || (await files.hasRoutes()))) return
     try {
-      await this.init.files.update({ routes, certificates: new Map(certificates), root, isComplete })
-      this.written = { content, at: now }
+      await files.update({ routes, certificates: new Map(certificates), root, isComplete })
+      this.written = content
       this.diskProblem = undefined
     } catch (error) {
       if (this.diskProblem === undefined) this.node.log.error({ err: error }, "cannot write the ingress's files")

@@ -70,16 +70,15 @@ export async function readSites(value: LedgerValue, manifest: ManifestSource, si
   return { routes, ingress, isComplete: !manifests.includes(undefined) }
 }
 
-/**
- * Chooses one route for each URL. While a rollout moves a URL to another service of its app, the new service takes
- * over once it has an instance.
- */
-export function activeRoutes(routes: readonly Route[], isServing: (service: string) => boolean): Route[] {
+/** Chooses one route for each URL. While a rollout moves a URL to another service of its app, both get its requests. */
+export function activeRoutes(routes: readonly Route[]): Route[] {
   const chosen = new Map<string, Route>()
   for (const route of routes) {
-    const earlier = chosen.get(settings.domainText(route))
-    const takesOver = earlier?.app === route.app && earlier.service !== route.service && isServing(route.service)
-    if (earlier === undefined || takesOver) chosen.set(settings.domainText(route), route)
+    const url = settings.domainText(route)
+    const earlier = chosen.get(url)
+    if (earlier === undefined) chosen.set(url, route)
+    else if (earlier.app === route.app && earlier.service !== route.service && !earlier.service.includes('.'))
+      chosen.set(url, { ...earlier, service: `${earlier.service}._or.${route.service}` })
   }
   return [...chosen.values()]
 }

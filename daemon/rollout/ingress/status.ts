@@ -39,18 +39,15 @@ async function domainsOf(
   signal: AbortSignal,
 ): Promise<DomainView[]> {
   const { routes, ingress } = sites
-  const own = activeRoutes(
-    routes.filter(route => route.app === app),
-    () => false,
-  )
+  const own = activeRoutes(routes.filter(route => route.app === app))
   if (own.length === 0) return []
   const hosts = sources.members.filter(
     host =>
       isReachable(host) && host.layers.some(({ layer, health }) => layer === ingress?.app && health === 'passing'),
   )
-  const names = own.map(({ name }) => name)
+  const asked = own.map(({ name, service }) => ({ name, service }))
   const ask = async ({ id, name }: MemberSnapshot): Promise<Answer[]> =>
-    sources.ingress.states(id, names, signal).then(
+    sources.ingress.states(id, asked, signal).then(
       states => [{ host: name, states }],
       () => [],
     )

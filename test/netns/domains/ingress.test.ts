@@ -1,8 +1,11 @@
-import { readFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { deploy, expectExit, LONG_ENOUGH_TO_FAIL, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
 import { busyboxImage, hostProgram, tarOf } from '../../support/containers.ts'
+import { spawnWithin } from '../../support/isolated-host.ts'
+import { underLoad } from '../../support/load.ts'
 import { lacks } from '../../support/needs.ts'
 import { answering, type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts'
 import { allSeeAlive } from '../support.ts'
@@ -93,14 +96,16 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
   describe('as a program', () => {
     const ctl = (...args: string[]) => podman.daemon.ctl(...args)
 
-    function deployApp(name: string, domains: unknown[], ...flags: string[]) {
+    const deployApp = (name: string, domains: unknown[], ...flags: string[]) => deployWith(name, { domains }, ...flags)
+
+    function deployWith(name: string, more: object, ...flags: string[]) {
       const directory = writeFiles(join(site.box.dir, 'apps', name), { 'server.js': SERVER, 'package.json': '{}' })
       const run = {
         command: [process.execPath, 'server.js'],
         env: { NAME: name },
         checks: [{ http: 'http://127.0.0.1:${FLEET_PORT}/', ...CHECK }],
         services: { [name]: { port: '${FLEET_PORT}' } },
-        domains,
+        ...more,
       }
       return deploy(podman.daemon, directory, { name, group: 'office', run, rollout: PATIENT }, ...flags)
     }
@@ -113,8 +118,18 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect((await ctl('status', '--group', 'office')).stdout).not.toMatch(/wiki|ingress/)
     })
 
+    test('is added by a second deploy if its port was taken during the first', async () => {
+      const rival = spawnWithin(plain.within, process.execPath, '-e', 'net.createServer().listen(443, console.log)')
+      await once(rival.stdout!, 'data')
+      expect((await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY)).code).not.toBe(0)
+      rival.kill()
+      await once(rival, 'exit')
+      const result = await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY, '--format', 'json')
+      expectExit(result, 0)
+      expect(result.stdout).not.toContain('ingress')
+    })
+
     test("routes by the longest path, and has another authority than the other group's", async () => {
-      expectExit(await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY), 0)
       expectExit(await deployApp('api', ['wiki.internal/api/v1']), 0)
       const trust = await trustOf(podman, 'office')
       const paths = ['/', '/api', '/api/v1', '/api/v1/a/b/c/d', '/api/v10', '/api/v1/*[', '/*/v1']
@@ -131,6 +146,28 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect((await ctl('status', '--group', 'office')).stdout).not.toContain('blog')
     })
 
+    test('refuses a second app with the service that a URL leads to', async () => {
+      const result = await deployWith('blog', { services: { wiki: { port: '${FLEET_PORT}' } } })
+      expect(result.code).not.toBe(0)
+      expect(result.stderr).toContain('requests for wiki.internal would go to both')
+    })
+
+    test('loses no request while an app renames its service', async () => {
+      const rename = { domains: ['wiki.internal'], services: { pages: { port: '${FLEET_PORT}' } } }
+      const { answers } = await underLoad(plain.within, 'https://wiki.internal/', 25, async () => {
+        expectExit(await deployWith('wiki', rename), 0)
+        expectExit(await ctl('rollback', 'wiki'), 0)
+      })
+      expect(Object.keys(answers)).toEqual(['wiki /'])
+    })
+
+    test('reports an app that is healthy, but that the ingress cannot reach', async () => {
+      const env = { NAME: 'blog', FLEET_PRIVATE_ADDRESS: '127.0.0.1' }
+      const result = await deployWith('blog', { domains: ['blog.internal'], env })
+      expect(result.stderr).toMatch(/blog\.internal: the ingress cannot connect to service blog .*ECONNREFUSED/)
+      expect((await ctl('doctor')).stdout).toContain('cannot connect to service blog')
+    })
+
     test("serves an operator's certificate, and its renewal with no deploy", async () => {
       const domains = [{ name: 'blog.example.com', certificate: 'BLOG_TLS' }]
       expect((await deployApp('blog', domains)).stderr).toContain('group office has no secret BLOG_TLS')
@@ -144,6 +181,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
           .poll(() => curl(outside, plain, 'https://blog.example.com/', `--cacert ${certificate}`), SOON)
           .toBe('blog /')
       }
+      expect((await ctl('secret', 'rm', 'BLOG_TLS', '--group', 'office')).stderr).toContain('current release of blog')
     })
 
     test("keeps its keys from the host's other users", async () => {
@@ -152,9 +190,17 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
         expect(await outputOf(plain, `${asNobody} cat ${join(plain.daemon.dir, file)}`)).toMatch(/Permission denied$/)
     })
 
+    test('reports failed handshakes after its files were deleted, until it is restarted', async () => {
+      plain.sh(`rm -r ${join(plain.daemon.dir, 'ingress')}`)
+      await expect.poll(async () => (await ctl('status', 'wiki')).stdout, SOON).toContain('fails the TLS handshake')
+      expectExit(await ctl('restart', 'ingress', '--group', 'office'), 0)
+      expect(await curl(outside, plain, 'https://wiki.internal/', '--insecure')).toBe('wiki /')
+    })
+
     test('is missed in status once it is undeployed, and the next deploy brings it back', async () => {
       const trust = await trustOf(podman, 'office')
-      expectExit(await ctl('undeploy', 'ingress', '--group', 'office'), 0)
+      expect((await ctl('undeploy', 'ingress', '--group', 'office')).stderr).toContain('stops every domain')
+      await expect.poll(() => existsSync(join(plain.daemon.dir, 'ingress/files/certificates')), SOON).toBe(false)
       expect((await ctl('status', 'wiki')).stdout).toContain('the group has no ingress; deploy the app again')
       expectExit(await deployApp('wiki', ['wiki.internal'], '--caddy', CADDY), 0)
       expect(await curl(outside, plain, 'https://wiki.internal/', trust)).toBe('wiki /')

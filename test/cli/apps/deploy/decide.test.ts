@@ -80,7 +80,7 @@ const MIGRATES = {
   rolloutOptions: { coordination: 'group' },
 } as const
 const DOMAINS = { file: { run: { domains: [{ name: 'nav.example.com' }] } }, neighbours: [] }
-const BEHIND_INGRESS = { ...DOMAINS, neighbours: [{ app: 'edge', isIngress: true }] }
+const BEHIND_INGRESS = { ...DOMAINS, neighbours: [{ app: 'edge', isIngress: true, target: {} }] }
 const TAKEN = { namesakes: [{ digest: digestOf(V1), manifest: V1, hasOtherFiles: true, isOwn: true }] }
 
 test.each<[string, Case, string[]]>([
@@ -112,6 +112,11 @@ test.each<[string, Case, string[]]>([
     [...ROLLS_OUT, 'export'],
   ],
   ['it has the first domain of its group', DOMAINS, ['add-ingress', ...ROLLS_OUT, 'show-domains']],
+  [
+    'the first deploy of the ingress has failed',
+    { ...DOMAINS, neighbours: [{ app: 'ingress', target: null, rollout: { phase: 'aborted' } }] },
+    ['add-ingress', ...ROLLS_OUT, 'show-domains'],
+  ],
   ['its group has an ingress', BEHIND_INGRESS, [...ROLLS_OUT, 'show-domains']],
   ['it runs, but the ingress is gone', { ...DOMAINS, ...DEPLOYED }, ['add-ingress', 'report', 'show-domains']],
   ['it has domains, with --detach', { ...BEHIND_INGRESS, rolloutOptions: { detach: true } }, ROLLS_OUT],
@@ -144,7 +149,12 @@ test.each<[string, Case, string, string]>([
   ['no device is online to run preDeploy', { ...MIGRATES, hosts: [OFFLINE, SILENT] }, 'refused', 'preDeploy'],
   ['a local plan would skip preDeploy', { ...MIGRATES, hosts: [DEVICE], rolloutOptions: {} }, 'refused', 'preDeploy'],
   ['a host cannot run it, before adding an ingress', { ...DOMAINS, hosts: UNFIT }, 'refused', 'port 80 is in use'],
-  ["another app has the ingress's name", { ...DOMAINS, neighbours: [{ app: 'ingress' }] }, 'refused', 'no run.ingress'],
+  [
+    "another app has the ingress's name",
+    { ...DOMAINS, neighbours: [{ app: 'ingress', target: {} }] },
+    'refused',
+    'no run.ingress',
+  ],
   ['an ingress would need its own signatures', { ...DOMAINS, rolloutOptions: { sign: 'plan' } }, 'refused', '--sign'],
 ])('refuses a release if %s', (_, given, code, message) => {
   expect(decided(given)).toMatchObject({ type: 'refusal', error: { code, message: expect.stringContaining(message) } })

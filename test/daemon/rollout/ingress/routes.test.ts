@@ -4,7 +4,7 @@ import { activeRoutes, readSites } from '../../../../daemon/rollout/ingress/site
 
 const SIGNAL = new AbortController().signal
 const INGRESS = { ingress: {} }
-const serving = (service: string, ...domains: string[]) => ({ services: { [service]: { port: 80 } }, domains })
+const serving = (service: string, ...domains: unknown[]) => ({ services: { [service]: { port: 80 } }, domains })
 const releaseOf = (layer: string, run: object) => ({ layer, run, secrets: {} })
 
 /** A group whose apps run these settings. A second item is a release that is being rolled out. */
@@ -54,6 +54,20 @@ describe('a claim to a domain', () => {
       undefined,
       'belongs to app shop',
     ],
+    [
+      'a path would change the certificate of another app',
+      SHOP,
+      serving('blog', { name: 'shop.test/blog', certificate: 'TLS' }),
+      undefined,
+      'the same "certificate" as app shop',
+    ],
+    [
+      'a deployer chooses a secret as the certificate',
+      { ...SHOP, blog: [serving('blog', 'blog.test')] },
+      serving('blog', { name: 'blog.test', certificate: 'TLS' }),
+      deployer('blog'),
+      'the certificate in secret TLS',
+    ],
     ['the group has another ingress', SHOP, INGRESS, undefined, 'already has an ingress'],
     ['a deployer adds a path to a foreign domain', SHOP, serving('blog', 'shop.test/login'), deployer('blog'), 'uses'],
     ['a deployer needs an ingress', {}, serving('blog', 'blog.test'), deployer('blog'), 'may not add one'],
@@ -70,21 +84,20 @@ describe('a claim to a domain', () => {
 })
 
 describe('routes', () => {
-  async function routesOf(apps: object, ...live: string[]) {
+  async function routesOf(apps: object) {
     const { value, manifest } = groupWith(apps)
     const { routes } = await readSites(value, manifest, SIGNAL)
-    return activeRoutes(routes, service => live.includes(service)).map(({ name, service }) => `${name} ${service}`)
+    return activeRoutes(routes).map(({ name, service }) => `${name} ${service}`)
   }
 
-  test('move to a renamed service only once it has an instance', async () => {
+  test('lead to both services while a rollout renames one', async () => {
     const apps = { shop: [serving('old', 'shop.test'), serving('new', 'shop.test')] }
-    expect(await routesOf(apps, 'old')).toEqual(['shop.test old'])
-    expect(await routesOf(apps, 'old', 'new')).toEqual(['shop.test new'])
+    expect(await routesOf(apps)).toEqual(['shop.test old._or.new'])
   })
 
   test('stay with their app while a rollout of another app claims them', async () => {
     const apps = { blog: [{}, serving('blog', 'shop.test')], shop: [serving('shop', 'shop.test')] }
-    expect(await routesOf(apps, 'blog')).toEqual(['shop.test shop'])
+    expect(await routesOf(apps)).toEqual(['shop.test shop'])
   })
 
   test('ignore a release whose names would leave the directory', async () => {
