@@ -90,7 +90,11 @@ function plainRoutes({ directory, thumbprint, password, httpsPort, bind = '' }: 
     },
     { match: [{ path: [settings.INGRESS_HEALTH_PATH] }], handle: respond(200) },
     {
-      match: [{ ...IS_DOMAIN, file: { root: `${directory}/${ROUTES}`, try_files: ['/{http.request.host}/'] } }],
+      match: [
+        { ...IS_DOMAIN, file: { root: `${directory}/${ROUTES}`, try_files: ['/{http.request.host}/'] } },
+        // A name with capitals cannot be looked up here, but the TLS handshake has it in lower case.
+        matching('{http.request.host}', '^[\\w.-]*[A-Z][\\w.-]*$'),
+      ],
       handle: respond(308, { headers: { Location: [location] } }),
     },
     { handle: respond(404) },

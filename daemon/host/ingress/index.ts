@@ -3,5 +3,5 @@
 export type { Certificates, Wanted } from './certificates.ts'
 export { IngressDirectory } from './directory.ts'
 export { issuerOf, type Order, openCertificates } from './open.ts'
-export { handshakeProblem, type Probe, upstreamProblem } from './probe.ts'
+export { Prober } from './probe.ts'
 export { type CertificateState, certificateStateSchema, ownCertificate, stateOf } from './state.ts'

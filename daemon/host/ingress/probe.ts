@@ -10,10 +10,36 @@ import { localAddressOf } from './caddy-config.ts'
 
 const STEP_MS = 1_500
 const MAX_INSTANCES = 4
+/** How long a test that has passed is not repeated. */
+const PASSED_MS = 5_000
 
-export interface Probe extends Pick<settings.IngressSettings, 'httpsPort' | 'bind' | 'dns'> {
+interface Probe extends Pick<settings.IngressSettings, 'httpsPort' | 'bind' | 'dns'> {
   readonly app: string
   readonly group: string
+}
+
+export class Prober {
+  private readonly results = new Map<string, Promise<string | undefined>>()
+
+  /** Says why a request for the name would not reach the service. Never rejects. */
+  async problem(probe: Probe, name: string, service: string): Promise<string | undefined> {
+    const problems = await Promise.all([
+      this.shared(`name ${name}`, () => handshakeProblem(probe, name)),
+      this.shared(`service ${service}`, () => upstreamProblem(probe, service)),
+    ])
+    return problems.find(problem => problem !== undefined)
+  }
+
+  /** Runs a test once for all who ask meanwhile. */
+  private shared(key: string, test: () => Promise<string | undefined>): Promise<string | undefined> {
+    const run = async (): Promise<string | undefined> => {
+      const problem = await test().catch(causeOf)
+      setTimeout(() => this.results.delete(key), problem === undefined ? PASSED_MS : 0).unref()
+      return problem
+    }
+    if (!this.results.has(key)) this.results.set(key, run())
+    return this.results.get(key)!
+  }
 }
 
 const causeOf = ({ name, code, message }: NodeJS.ErrnoException): string =>
@@ -25,13 +51,13 @@ const failureOf = (socket: Socket, event: string): Promise<string | undefined> =
     .then(() => undefined, causeOf)
     .finally(() => socket.on('error', () => undefined).destroy())
 
-export async function handshakeProblem({ app, bind, httpsPort }: Probe, name: string): Promise<string | undefined> {
+async function handshakeProblem({ app, bind, httpsPort }: Probe, name: string): Promise<string | undefined> {
   const target = { host: localAddressOf(bind), port: httpsPort, servername: name, rejectUnauthorized: false }
   const cause = await failureOf(connectSecurely(target), 'secureConnect')
   return cause && `the ingress fails the TLS handshake (${cause}); see "fleetctl logs ${app}", or restart it`
 }
 
-export async function upstreamProblem({ dns, group }: Probe, service: string): Promise<string | undefined> {
+async function upstreamProblem({ dns, group }: Probe, service: string): Promise<string | undefined> {
   const resolver = new Resolver({ timeout: STEP_MS, tries: 1 })
   const server = dns ?? `${LOOPBACK_ADDRESS}:${DNS_PORT}`
   resolver.setServers([server])

@@ -11,15 +11,13 @@ import {
   type CertificateState,
   type Certificates,
   certificateStateSchema,
-  handshakeProblem,
   type IngressDirectory,
   issuerOf,
   type Order,
   openCertificates,
   ownCertificate,
-  type Probe,
+  Prober,
   stateOf,
-  upstreamProblem,
   type Wanted,
 } from '../../host/ingress/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
@@ -28,8 +26,6 @@ import { defineRpc, message } from '../../network/rpc/define.ts'
 import { activeRoutes, type Ingress, type ManifestSource, type Route, readSites } from './sites.ts'
 
 const TIMEOUT_MS = 4_000
-/** How long a route that passed its test is not tested again. */
-const TESTED_MS = 5_000
 const MAX_MESSAGE = 256 * 1024
 const PENDING: CertificateState = { expires: null, problem: null }
 
@@ -91,7 +87,7 @@ class Runner implements IngressRunner {
   private holdings = new Map<string, Holding>()
   private routes: readonly Route[] = []
   private ingress: Ingress | undefined
-  private readonly tests = new Map<string, Promise<string | undefined>>()
+  private readonly prober = new Prober()
   private hadSecret = false
   private written = ''
   private diskProblem: string | undefined
@@ -153,24 +149,8 @@ class Runner implements IngressRunner {
       return undefined
     const variables = await this.init.variables()
     const bind = ingress.settings.bind && settings.expand(ingress.settings.bind, variable => variables[variable])
-    const probe: Probe = { ...ingress.settings, bind, app: ingress.app, group: this.node.labels().group }
-    const problems = await Promise.all([
-      this.tested(`name ${name}`, () => handshakeProblem(probe, name)),
-      this.tested(`service ${service}`, () => upstreamProblem(probe, service)),
-    ])
-    return problems.find(problem => problem !== undefined)
-  }
-
-  /** Shares one run of a test between all who ask, and remembers a success for a while. */
-  private tested(key: string, test: () => Promise<string | undefined>): Promise<string | undefined> {
-    const result =
-      this.tests.get(key) ??
-      test().then(problem => {
-        setTimeout(() => this.tests.delete(key), problem === undefined ? TESTED_MS : 0).unref()
-        return problem
-      })
-    this.tests.set(key, result)
-    return result
+    const probe = { ...ingress.settings, bind, app: ingress.app, group: this.node.labels().group }
+    return this.prober.problem(probe, name, service)
   }
 
   /** The secret was removed, or this host has moved to another group. */

@@ -71,6 +71,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect(await everyAnswer('https://shop.internal/')).toEqual(['v1', 'v1'])
       const redirect = await curl(outside, podman, 'http://shop.internal/a?b', '-w "%{redirect_url}"')
       expect(redirect).toBe('https://shop.internal/a?b')
+      expect(await curl(outside, podman, 'http://Shop.Internal/', `--location ${trust}`)).toBe('v1')
     })
 
     test('keeps the old release of its app serving while a broken one starts', async () => {
