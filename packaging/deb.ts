@@ -80,8 +80,14 @@ function writeControl(tree: string, version: string, architecture: Architecture,
   put(tree, 'DEBIAN/control', `${control.join('\n')}\n`)
   put(tree, 'DEBIAN/conffiles', '/etc/fleetd/fleetd.yaml\n')
   for (const script of ['preinst', 'postinst', 'prerm', 'postrm'].filter(name => existsSync(source(name))))
-    put(tree, `DEBIAN/${script}`, readFileSync(source(script)), 0o755)
+    put(tree, `DEBIAN/${script}`, maintainerScript(script), 0o755)
 }
+
+/** Inlines the files of /usr/share/fleetd that a script sources, since postrm runs after they have been deleted. */
+const maintainerScript = (name: string): string =>
+  readFileSync(source(name), 'utf8').replace(/^\. \/usr\/share\/fleetd\/(\S+)\n/gm, (_line, file: string) =>
+    readFileSync(source(`share/${file}`), 'utf8'),
+  )
 
 const source = (name: string): string => resolve(ROOT, 'packaging/debian', name)
 

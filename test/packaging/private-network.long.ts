@@ -17,6 +17,7 @@ import {
   SET_MODE,
   served,
   unitProperty,
+  userOf,
 } from './debian-host.ts'
 
 // Runs the private network under the package's unit, on two Debian hosts: alpha with podman and ufw, and beta with
@@ -33,6 +34,8 @@ const AS_NOBODY = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-grou
 const OTHER_VPN = `systemd-run --unit=vpn wireguard-go --foreground wg0
   until wg show wg0; do sleep 0.1; done
   ip link set wg0 up; ip route add 172.30.0.0/16 dev wg0; ip address add 172.31.0.1/32 dev lo; nft add table ip vpn`
+/** What the other VPN and ufw have set up. */
+const OTHERS_ON_ALPHA = ['172.30.0.0/16 dev wg0', '172.31.0.1/32', 'table ip vpn', 'wg0.sock', '-P INPUT DROP']
 
 const NETWORK_STATE = `ip -br link; ip -4 -o address; ip -4 route; nft list tables; iptables-nft -S; iptables-legacy -S
   ls /run/wireguard; grep -l 1 /proc/sys/net/ipv4/conf/*/route_localnet | sed 's/^/fleetd /'
@@ -59,6 +62,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
   const hostAdd = (address: string, engine: string): Promise<string> =>
     alpha.shell(`laptop/usr/bin/fleetctl host add root@${address} --package new.deb --engine ${engine}`)
   const fromAlpha = (): string => get(alpha, 'http://on-beta.shop.stack.fleet:3000/')
+  const fromBeta = (): string => get(beta, 'http://on-alpha.shop.stack.fleet:3000/')
 
   /** Deploys a container that ignores SIGTERM, and so outlives a removal while the daemon is stopped. */
   async function deployContainer(host: string): Promise<void> {
@@ -140,7 +144,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     await deployContainer('alpha')
     await deployContainer('beta')
     await expect.poll(fromAlpha, SOON).toBe('on-beta')
-    await expect.poll(() => get(beta, 'http://on-alpha.shop.stack.fleet:3000/'), SOON).toBe('on-alpha')
+    await expect.poll(fromBeta, SOON).toBe('on-alpha')
     await expect.poll(() => [served(alpha, 8080), served(beta, 8080)], SOON).toEqual(['on-alpha', 'on-beta'])
     for (const host of [alpha, beta])
       expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
@@ -173,6 +177,23 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     }
   })
 
+  test('the unprivileged mode removes the network, and the root mode brings it back', async () => {
+    for (const host of [alpha, beta]) {
+      expect(leftovers(host).join('\n')).toMatch(/fleetd-wg.*proto 194.*table ip fleetd.*0x1000000/s)
+      await host.shell(`${SET_MODE} unprivileged`)
+      expect(userOf(host, daemonPid(host))).toBe('fleetd')
+      // The resolver has a unit of its own, and serves every mode.
+      expect(leftovers(host)).toEqual([
+        expect.stringMatching(/^fleetd-dns /),
+        expect.stringContaining('fleetd-dns    inet 169.254.53.53/32'),
+      ])
+      await host.shell(`${SET_MODE} root`)
+    }
+    for (const other of OTHERS_ON_ALPHA) expect(networkState(alpha)).toContain(other)
+    await expect.poll(fromAlpha, SOON).toBe('on-beta')
+    await expect.poll(fromBeta, SOON).toBe('on-alpha')
+  })
+
   test('a restart and an upgrade remove nothing', async () => {
     const identities = (): string => beta.run('sh', '-ec', 'ip -o link; ip -4 route; docker ps --quiet; iptables -S')
     const before = identities()
@@ -194,14 +215,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     expect(alpha.run('podman', 'ps', '--format={{.Names}}')).toBe('visitor\n')
     alpha.run('podman', 'rm', '--force', 'visitor')
     expect(leftovers(alpha)).toEqual([])
-    for (const other of ['172.30.0.0/16 dev wg0', '172.31.0.1/32', 'table ip vpn', 'wg0.sock', '-P INPUT DROP'])
-      expect(networkState(alpha)).toContain(other)
+    for (const other of OTHERS_ON_ALPHA) expect(networkState(alpha)).toContain(other)
   })
 
   test('a reinstalled package brings the network back, and removing it from a running daemon leaves nothing', async () => {
     await alpha.shell('dpkg -i new.deb; /usr/share/fleetd/set-resolver on')
     await expect.poll(fromAlpha, SOON).toBe('on-beta')
-    await expect.poll(() => get(beta, 'http://on-alpha.shop.stack.fleet:3000/'), SOON).toBe('on-alpha')
+    await expect.poll(fromBeta, SOON).toBe('on-alpha')
     await alpha.shell('dpkg --remove fleetd')
     expect(leftovers(alpha)).toEqual([])
   })
