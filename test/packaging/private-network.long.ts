@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
@@ -12,6 +12,7 @@ import {
   CONTAINERS_CONF,
   daemonPid,
   downloadFromMirror,
+  fleetctlJson,
   installFromMirror,
   put,
   SET_MODE,
@@ -41,6 +42,13 @@ const NETWORK_STATE = `ip -br link; ip -4 -o address; ip -4 route; nft list tabl
   ls /run/wireguard; grep -l 1 /proc/sys/net/ipv4/conf/*/route_localnet | sed 's/^/fleetd /'
   for engine in podman docker; do $engine network ls; $engine ps --all; done 2>/dev/null`
 
+/**
+ * Sends lines to the first client, and accepts no other. The server speaks, because a packet from the client would
+ * restore a lost connection tracking entry and hide the loss.
+ */
+const TICKER = `busybox nc -l -p 4000 -e sh -c 'while echo tick; do sleep 0.1; done'`
+const TICKS = '/dev/shm/ticks'
+
 const networkState = (host: Debian): string => host.attempt('sh', '-c', NETWORK_STATE).output
 const leftovers = (host: Debian): string[] =>
   networkState(host)
@@ -67,7 +75,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
   /** Deploys a container that ignores SIGTERM, and so outlives a removal while the daemon is stopped. */
   async function deployContainer(host: string): Promise<void> {
     const name = `on-${host}`
-    const Cmd = ['sh', '-c', 'httpd -f -p 3000 -h /www & wait']
+    const Cmd = ['sh', '-c', `httpd -f -p 3000 -h /www & ${TICKER} & wait`]
     put(alpha, `root/${name}/image.tar`, await tarOf(await busyboxImage({ 'www/index.html': name }, { Cmd })))
     const run = {
       network: 'private',
@@ -81,6 +89,20 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     const rollout = { order: 'start-first', minHealthy: '1s', deadline: '60s' }
     put(alpha, `root/${name}/deploy.yaml`, stringify({ ...file, rollout }))
     await alpha.shell(`fleetctl deploy ${name}`)
+  }
+
+  /** Connects the container of `host` to the ticker of the app `peer`. Returns a count of the lines that have arrived. */
+  function connectToTicker(host: Debian, engine: string, peer: string): () => number {
+    const container = host.run(engine, 'ps', '--quiet').trim()
+    const client = `sleep 3600 | busybox nc ${peer} 4000 >${TICKS}`
+    host.run(engine, 'exec', '--detach', container, 'sh', '-c', client)
+    return () => Number(host.run(engine, 'exec', container, 'sh', '-c', `touch ${TICKS}; busybox wc -l <${TICKS}`))
+  }
+
+  async function copyPackage(version: string): Promise<string> {
+    const deb = await makeDeb({ version, architecture: ownArchitecture(), out })
+    for (const host of [alpha, beta]) copyFileSync(deb, join(host.root, 'root', basename(deb)))
+    return `./${basename(deb)}`
   }
 
   beforeAll(async () => {
@@ -204,6 +226,38 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
       expect(beta.run('nft', 'list', 'tables')).toContain('table ip fleetd')
     }
     await expect.poll(fromAlpha, SOON).toBe('on-beta')
+  })
+
+  test('open connections survive a stop and start of every daemon, an apt upgrade and fleetctl upgrade', async () => {
+    const hosts = [alpha, beta]
+    const [second, third] = [await copyPackage('1.1.0'), await copyPackage('1.2.0')]
+    const onEveryHost = (command: string): Promise<string[]> => Promise.all(hosts.map(host => host.shell(command)))
+    const versions = (): string[] => hosts.map(host => fleetctlJson<{ version: string }>(host, 'info').version)
+    // TCP would outlast a tunnel that is deleted and made again, but the new interface would have another index.
+    const tunnels = (): string[] => hosts.map(host => host.run('cat', '/sys/class/net/fleetd-wg/ifindex'))
+    const before = tunnels()
+    const connections = [connectToTicker(alpha, 'podman', 'on-beta'), connectToTicker(beta, 'docker', 'on-alpha')]
+    async function expectTraffic(when: string): Promise<void> {
+      for (const ticks of connections) {
+        const seen = ticks()
+        await expect.poll(ticks, { ...SOON, message: when }).toBeGreaterThan(seen + 10)
+      }
+      expect(tunnels(), when).toEqual(before)
+    }
+    await expectTraffic('at first')
+
+    await onEveryHost('systemctl stop fleetd')
+    await expectTraffic('while the daemons are stopped')
+    await onEveryHost('systemctl start fleetd')
+    await expectTraffic('after the start')
+
+    await onEveryHost(`apt-get -qq install ${second}`)
+    expect(versions()).toEqual(['1.1.0', '1.1.0'])
+    await expectTraffic('after the apt upgrade')
+
+    await alpha.shell(`fleetctl upgrade ${third} --min-healthy 6s`)
+    expect(versions()).toEqual(['1.2.0', '1.2.0'])
+    await expectTraffic('after fleetctl upgrade')
   })
 
   test("removal while the daemon is stopped removes fleetd's containers, and leaves what belongs to others", async () => {
