@@ -15,6 +15,12 @@ export const FAULTS = {
   brokenApp: { '/usr/bin/perl': null },
 } as const satisfies Record<string, Changes>
 
+/** The offset of the root-a partition in a disk image, as laid out by examples/machine/common.sh. */
+const ROOT_OFFSET_BYTES = 257 * 2 ** 20
+
+/** Returns the path of a disk's root-a partition, in debugfs syntax. */
+export const rootOf = (disk: string): string => `${disk}?offset=${ROOT_OFFSET_BYTES}`
+
 /** Copies the image directory `from` to `to`, and changes files in its root file system. */
 export function writeVariant(from: string, to: string, changes: Changes): void {
   mkdirSync(to, { recursive: true })

@@ -8,14 +8,12 @@ import type { MembersResult } from '../../../protocol/index.ts'
 import { eventually } from '../../support/wait.ts'
 import { type Lab, LOGS, openLab } from '../lab.ts'
 import { buildSystem } from '../systems.ts'
-import { changeFiles, FAULTS } from '../variants.ts'
+import { changeFiles, FAULTS, rootOf } from '../variants.ts'
 import { BOOT_SECONDS, sendToMonitor } from '../vm.ts'
 
 // Runs the steps of examples/instance/README.md. Each test depends on the state left by the previous test.
 
 const EXAMPLE = join(ROOT, 'examples/instance')
-/** The offset of the root-a partition in the disk image, as laid out by examples/machine/common.sh. */
-const ROOT_OFFSET_BYTES = 257 * 2 ** 20
 const POLL = { seconds: BOOT_SECONDS, everyMs: 1000 }
 const env = { ...process.env, ACCEL: 'tcg' }
 
@@ -74,7 +72,7 @@ test('Packer builds two versions of the host image', async () => {
   const base = await buildSystem({ packages: ['openssh-server', 'busybox'], overlays: [join(EXAMPLE, 'base')] })
   for (const version of ['1', '2']) await onHost(join(EXAMPLE, 'build'), base.disk, pool, version)
 
-  const root = `${join(pool, 'disks/2/disk.img')}?offset=${ROOT_OFFSET_BYTES}`
+  const root = rootOf(join(pool, 'disks/2/disk.img'))
   const debugfs = (request: string) => onHost('debugfs', '-R', request, root)
   expect(await debugfs('cat /srv/www/index.html')).toBe('version 2')
   expect(await debugfs('ls /etc/ssh')).not.toContain('ssh_host_')
@@ -126,7 +124,7 @@ test('terminates a replacement VM that panics, and keeps the old host serving', 
   mkdirSync(join(bad, 'image'), { recursive: true })
   writeFileSync(join(bad, 'image/disk-name'), '3\n')
   execFileSync('cp', ['--sparse=always', join(pool, 'disks/2/disk.img'), bad])
-  changeFiles(`${join(bad, 'disk.img')}?offset=${ROOT_OFFSET_BYTES}`, FAULTS.panic, lab.dir)
+  changeFiles(rootOf(join(bad, 'disk.img')), FAULTS.panic, lab.dir)
   const [old] = await vms()
   const page = await pageOf(old!.name)
 
