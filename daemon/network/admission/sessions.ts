@@ -49,6 +49,8 @@ export interface Sessions {
   all(): Iterable<Session>
   /** Resolves with the connection's session. Rejects with `unauthorized` unless admitted within LIMITS.admission. */
   admitted(connection: Connection): Promise<Session>
+  /** Resets a connection that this node has dialled and no longer wants. Its handshake does not count as refused. */
+  abandon(connection: Connection): void
   /** Registers a protocol for admitted peers only. Other peers' streams are aborted unread. */
   handle(protocol: string, handler: SessionHandler, limits: StreamLimits): Promise<void>
   /** Rechecks every admitted peer, and starts admission on connections that were waiting for our credentials. */
@@ -68,6 +70,8 @@ interface Entry {
   session: Session | undefined
   /** Whether admission has started. Each connection gets only one attempt. */
   begun: boolean
+  /** Whether this side has ended the connection before admission. */
+  isAbandoned: boolean
   resolve(session: Session): void
   reject(reason: Error): void
 }
@@ -125,6 +129,11 @@ export async function createSessions(options: Options): Promise<Sessions> {
       const entry = entries.get(connection.id)
       if (entry === undefined) throw new FleetError('unauthorized', 'the connection closed before authentication')
       return entry.settled
+    },
+    abandon(connection) {
+      const entry = entries.get(connection.id)
+      if (entry !== undefined) entry.isAbandoned = true
+      connection.abort(new Error('the dial was abandoned'))
     },
     handle: (protocol, handler, limits) =>
       libp2p.handle(
@@ -270,6 +279,8 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
         introduceAsDialer,
       )
     } catch (error) {
+      // To the handshake, a hang-up by this side looks like a refusal without a reason.
+      if (entry.isAbandoned) return refuse(entry, new Error('this node gave up waiting for the handshake'))
       const rejection =
         error instanceof RefusedError ? admission.refusedBy?.(entry.peer!, error.refusal, error.memberClock) : undefined
       refuse(entry, rejection === undefined ? error : new RefusedError(rejection))
@@ -330,6 +341,7 @@ function createAdmissionGate({ self, boot, admission, log, heard }: Options, adm
   function refuse(entry: Entry, cause: unknown): void {
     if (entry.session !== undefined) return
     waiting.delete(entry)
+    entry.isAbandoned = true
     const reason = cause instanceof Error ? cause.message : String(cause)
     log.debug(
       { peer: entry.peer, reason, address: entry.connection.remoteAddr.toString() },
@@ -373,6 +385,7 @@ function newEntry(connection: Connection): Entry {
     ended,
     session: undefined,
     begun: false,
+    isAbandoned: false,
     resolve,
     reject,
   }

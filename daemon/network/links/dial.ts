@@ -186,7 +186,7 @@ async function attempt(
     }
     return await untilCancelled(sessions.admitted(connection), signal)
   } catch (error) {
-    connection?.abort(new Error('dial failed'))
+    if (connection !== undefined) sessions.abandon(connection)
     if (limit.aborted) throw new DialError('timeout', `${address} did not answer in ${LIMITS.admission / 1000} s`)
     throw toDialError(error, address)
   }
