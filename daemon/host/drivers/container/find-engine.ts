@@ -10,6 +10,12 @@ import { remappedRanges } from './id-map.ts'
  */
 const OLDEST = { podman: '3.0', docker: '20.10' } as const
 
+const PODMAN_SERVICE = 'unix:///run/podman/podman.sock'
+const INSTALL_ENGINE = `install podman or docker for fleetd's user (at least podman ${OLDEST.podman} or Docker ${OLDEST.docker})`
+const RESTART_PODMAN =
+  'fleetd uses podman through its service: see why that fails with "journalctl -u podman.service -u podman.socket", ' +
+  'and restart it with "systemctl restart podman.socket podman.service"'
+
 const podmanInfo = z.object({
   version: z.object({ Version: z.string() }),
   host: z.object({
@@ -102,16 +108,18 @@ export const isOlderThan = ({ version }: Pick<Engine, 'version'>, wanted: string
 /** Returns the first container engine that works, trying `preferred` first. Throws `refused` if neither works. */
 export async function findEngine(preferred: string | undefined): Promise<Engine> {
   const problems: string[] = []
+  let remedy = INSTALL_ENGINE
   for (const name of preferred === 'docker' ? (['docker', 'podman'] as const) : (['podman', 'docker'] as const)) {
     try {
       return await probeEngine(name)
     } catch (error) {
       problems.push((error as Error).message)
+      if (name === 'podman' && isServiceFailure(error)) remedy = RESTART_PODMAN
     }
   }
-  throw new FleetError(
-    'refused',
-    `this host has no working container engine (${problems.join('; ')}); install podman or docker for fleetd's user ` +
-      `(at least podman ${OLDEST.podman} or Docker ${OLDEST.docker})`,
-  )
+  throw new FleetError('refused', `this host has no working container engine (${problems.join('; ')}); ${remedy}`)
 }
+
+/** Whether podman's client ran and failed while it was set to use the system's service, as under the package's unit. */
+const isServiceFailure = (error: unknown): boolean =>
+  error instanceof FleetError && error.code === 'unavailable' && process.env.CONTAINER_HOST === PODMAN_SERVICE

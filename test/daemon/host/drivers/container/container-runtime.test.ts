@@ -87,6 +87,19 @@ describe('container runtime with a fake docker', () => {
     await runtimeOf().stopped()
   })
 
+  it("tells how to repair podman's service, but only if podman is installed and uses it", async () => {
+    await writeFile(inBin('down'), '')
+    const verify = () => runtimeOf().verify(instanceOf({}))
+    vi.stubEnv('CONTAINER_HOST', 'unix:///run/podman/podman.sock')
+    await expect(verify()).rejects.toThrow(/podman is not installed.*; install podman or docker/)
+    await writeFile(inBin('podman'), '#!/bin/sh\necho "unable to connect" >&2; exit 125', { mode: 0o755 })
+    await expect(verify()).rejects.toThrow(
+      /"podman info" failed: unable to connect.*journalctl -u podman.*"systemctl restart podman.socket podman.service"$/,
+    )
+    vi.stubEnv('CONTAINER_HOST', undefined)
+    await expect(verify()).rejects.not.toThrow(/systemctl/)
+  })
+
   it("loads and tags the image variant for the host's platform, and rejects an image that has none", async () => {
     await runtimeOf().load(image, slot, signal)
     const member = (name: string): Promise<string> => run('/bin/tar', '-xOf', inBin('loaded.tar'), name)
