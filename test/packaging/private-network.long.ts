@@ -210,10 +210,10 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
         expect.stringContaining('fleetd-dns    inet 169.254.53.53/32'),
       ])
       await host.shell(`${SET_MODE} root`)
+      await expect.poll(fromAlpha, SOON).toBe('on-beta')
+      await expect.poll(fromBeta, SOON).toBe('on-alpha')
     }
     for (const other of OTHERS_ON_ALPHA) expect(networkState(alpha)).toContain(other)
-    await expect.poll(fromAlpha, SOON).toBe('on-beta')
-    await expect.poll(fromBeta, SOON).toBe('on-alpha')
   })
 
   test('a restart and an upgrade remove nothing', async () => {
