@@ -5,7 +5,7 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { busyboxImage, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
+import { busyboxImage, hostProgram, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 import {
@@ -26,7 +26,9 @@ import {
 
 const [ALPHA, BETA] = ['192.0.2.11', '192.0.2.12']
 const TOOLS = ['nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go']
+const CADDY = '/usr/bin/caddy'
 const SOON = { timeout: 30_000, interval: 250 }
+const NEEDS = [...DEBIAN_NEEDS, STATIC_BUSYBOX, CADDY, 'curl']
 const OUR_RULE = '-m mark --mark 0x1000000/0x1000000 -j ACCEPT'
 const OURS = /fleetd|proto 194|0x1000000|\b10\.(4[89]|5\d|6[0-3])\.\d+\.\d+/
 const DOCKERS_OWN = /^-A DOCKER /
@@ -62,7 +64,7 @@ const inSandbox = (host: Debian, ...command: string[]): string =>
 const get = (host: Debian, url: string): string =>
   host.attempt('timeout', '2', '/root/busybox', 'wget', '-qO-', url).output
 
-describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on Debian', { timeout: 400_000 }, () => {
+describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let alpha: Debian
   let beta: Debian
@@ -170,6 +172,40 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, STATIC_BUSYBOX))('the private network on 
     await expect.poll(() => [served(alpha, 8080), served(beta, 8080)], SOON).toEqual(['on-alpha', 'on-beta'])
     for (const host of [alpha, beta])
       expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
+  })
+
+  test('a host that was added without a group is allowed to run the ingress with the command that deploy prints', async () => {
+    put(
+      alpha,
+      'root/ingress/deploy.yaml',
+      stringify({ name: 'ingress', source: '/root/busybox', run: { ingress: {} } }),
+    )
+    const { code, output } = alpha.attempt('fleetctl', 'deploy', '/root/ingress')
+    const [, command] = /openssl rand -hex 32 \| (.*--allow-host beta)$/m.exec(output) ?? []
+    expect([code, command], output).toEqual([5, expect.any(String)])
+    await alpha.shell(`echo ${'f'.repeat(64)} | ${command}`)
+  })
+
+  test.for(['container', 'program'])('a domain is served by an ingress that is a %s', async kind => {
+    const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
+    put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)
+    const run = {
+      command: './busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:3000',
+      network: 'private',
+      services: { site: { port: 3000, drain: '10ms' } },
+      checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:3000', interval: '1s' }],
+      domains: ['site.internal'],
+    }
+    const file = { name: 'site', source: '.', placement: { hosts: ['beta'] }, run, rollout: { minHealthy: '200ms' } }
+    put(alpha, 'root/site/deploy.yaml', stringify(file))
+    await alpha.shell('cp busybox site; echo welcome >site/index.html')
+    const caddy = kind === 'program' ? './caddy' : 'oci-archive:/root/caddy'
+    expect(await alpha.shell(`fleetctl deploy site --caddy ${caddy}`)).toMatch(/^https:\/\/site\.internal$/m)
+    for (const host of [alpha, beta]) {
+      const curl = 'curl -sk --noproxy * --max-time 9 --connect-to ::127.0.0.1: https://site.internal/'.split(' ')
+      expect(String(execFileSync('nsenter', ['-t', host.pid(), '-n', ...curl]))).toBe('welcome\n')
+    }
+    await alpha.shell('fleetctl undeploy site; fleetctl undeploy ingress')
   })
 
   test('the daemon can change no other kernel settings, and apps can use none of what it has gained', () => {

@@ -6,12 +6,14 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import { type AppView, FleetError, settings, toFleetError } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
+import { joinWords } from '../compose/shell.ts'
 import type { DeployFile } from '../file/file.ts'
 import { isTree } from '../file/source.ts'
 import { readApps } from '../group.ts'
 import { storeSecret } from '../secrets/change.ts'
 import { secretVersions } from '../secrets/list.ts'
 import { findGroup } from '../secrets/target.ts'
+import { listed, warn } from './preflight.ts'
 
 export const INGRESS_APP = 'ingress'
 export const OFFICIAL_CADDY = 'docker://docker.io/library/caddy:2'
@@ -31,12 +33,21 @@ export async function completeIngress(
   const isSet = (await secretVersions(context, group, [INGRESS_SECRET])).versions[INGRESS_SECRET] !== undefined
   // If an ingress exists, its secret may only be out of reach, and a new one would replace the group's authority.
   const isNew = !isSet && !(await appsIn(context, group)).some(({ isIngress }) => isIngress)
-  if (isNew && !dryRun)
-    await storeSecret(context, await findGroup(context, { group }), INGRESS_SECRET, async () =>
-      randomBytes(32).toString('hex'),
-    )
+  if (isNew && !dryRun) await createSecret(context, group)
   const secrets = [...new Set([...file.run.secrets, ...(isNew && dryRun ? [] : [INGRESS_SECRET])])]
   return { ...file, written, run: { ...file.run, checks: settings.checksSchema.parse(written.checks), secrets } }
+}
+
+async function createSecret(context: Context, group: string): Promise<void> {
+  const value = async (): Promise<string> => randomBytes(32).toString('hex')
+  const { result } = await storeSecret(context, await findGroup(context, { group }), INGRESS_SECRET, value)
+  const names = result.hosts.filter(({ outcome }) => outcome === 'not-admitted').map(({ name }) => name)
+  if (names.length > 0)
+    warn(
+      context,
+      `an ingress needs a secret, which ${listed(names)} may not hold without an invite for group ${group}. To allow it, run: ` +
+        `openssl rand -hex 32 | ${joinWords(['fleetctl', 'secret', 'set', INGRESS_SECRET, '--group', group, ...names.flatMap(name => ['--allow-host', name])])}`,
+    )
 }
 
 async function impliedSettings(
