@@ -3,9 +3,10 @@ import { toFleetError } from '../../../protocol/index.ts'
 import { ipNumber } from '../../../protocol/input/ipv4.ts'
 import { instanceAddressesIn } from '../drivers/index.ts'
 import { hostAddressIn, nameRangeOf } from './addresses.ts'
+import { applyGuard, removeGuard } from './guard.ts'
 import { acceptAdmitted } from './iptables.ts'
 import { allowLoopbackTo, applyRouting, bridgesOf, hostAddresses, type Routing } from './routes.ts'
-import { DELETE_TABLE, type RulesInput, rulesOf, TABLE } from './rules.ts'
+import { DELETE_TABLE, guardRulesOf, type RulesInput, rulesOf, TABLE } from './rules.ts'
 import { runTool } from './tools.ts'
 import { dropStaleFlows } from './udp-flows.ts'
 import { removeOtherPeers, removeWireGuard, type WireGuard, type WireGuardPeer } from './wireguard.ts'
@@ -15,11 +16,12 @@ export interface Desired extends Omit<RulesInput, 'bridges'> {
   readonly peers: readonly WireGuardPeer[]
 }
 
-type Part = 'rules' | 'tunnel' | 'routes' | 'firewall' | 'loopback' | 'flows'
+type Part = 'rules' | 'guard' | 'tunnel' | 'routes' | 'firewall' | 'loopback' | 'flows'
 
+/** `nft flush table` leaves the chains, but not their rules. */
 export const hasTable = (): Promise<boolean> =>
   runTool('nft', ['list', 'chain', ...TABLE.split(' '), 'admit']).then(
-    () => true,
+    listing => listing.includes('accept'),
     () => false,
   )
 
@@ -58,6 +60,8 @@ export class Kernel {
       this.applied.delete('tunnel')
       return removeOtherPeers(peers)
     }
+    const guard = guardRulesOf(desired)
+    await part('guard', guard, () => applyGuard(guard))
     await part('tunnel', peers, () => (peers.length === 0 ? removeWireGuard() : this.wireGuard.apply(key, peers)))
     const programs = attachments.filter(({ runtime }) => runtime === 'process')
     const routing: Routing = {
@@ -87,6 +91,7 @@ export class Kernel {
     this.problems.clear()
     await removeWireGuard()
     await applyRouting(undefined)
+    await removeGuard()
     await runTool('nft', ['-f', '-'], DELETE_TABLE)
     await acceptAdmitted(false)
   }

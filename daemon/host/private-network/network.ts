@@ -18,7 +18,7 @@ import { otherRoutes } from './routes.ts'
 import { keyFileIn, openAddresses, openPeers, type StoredAddresses, type StoredPeers } from './state.ts'
 import { runTool } from './tools.ts'
 import { type NetworkMember, type Topology, topologyOf } from './topology.ts'
-import { type PeerFault, peerWarnings } from './warnings.ts'
+import { guardWarning, type PeerFault, peerWarnings } from './warnings.ts'
 import { openKey, verifyWireGuard, WireGuard, type WireGuardPeer } from './wireguard.ts'
 
 /** How often the member list is compared, on a host that is on the network and on one that is not. */
@@ -197,9 +197,11 @@ class Network implements PrivateNetwork {
   warnings(): string[] {
     const faults = new Map<NetworkMember, PeerFault | undefined>(this.topology?.faults)
     for (const [address, peer] of this.pathsToTest()) faults.set(peer, faults.get(peer) ?? this.paths.faultOf(address))
-    const problems = [this.problem ?? [], ...this.kernel.problems.values()].flat()
+    const { guard, ...others } = Object.fromEntries(this.kernel.problems)
+    const problems = [this.problem ?? [], ...Object.values(others)].flat()
     return [
       ...problems.map(problem => `the private network is broken: ${problem}`),
+      ...(guard === undefined ? [] : [guardWarning(guard)]),
       ...peerWarnings(faults, { ...this.init.config, mtu: this.wireGuard.mtu }),
     ]
   }
@@ -288,7 +290,7 @@ class Network implements PrivateNetwork {
     await Promise.all(saved).catch(err => isRepair && init.log.warn({ err }, "cannot save the private network's state"))
     if (!(await this.keepsRules())) await this.apply(topology, isRepair)
     init.announce(this.record())
-    if (isRepair && this.kernel.problems.size === 0)
+    if (isRepair && [...this.kernel.problems.keys()].every(part => part === 'guard'))
       void this.paths.testSome([...this.pathsToTest().keys()], this.wireGuard.mtu)
   }
 

@@ -1,15 +1,18 @@
-// Writes the nftables table. Only numbers, addresses and the kernel's interface names go into it.
+// Writes the nftables table and its guard. Only numbers, addresses and the kernel's interface names go into them.
 import { ipNumber, ipText, type Subnet, subnetText } from '../../../protocol/input/ipv4.ts'
 import type { PortForward, PrivateInstance } from '../drivers/index.ts'
-import { appSubnetAt, blockAt, hostAddressIn, nameRangeOf } from './addresses.ts'
+import { appSubnetAt, blockAt, blockOf, hostAddressIn, nameRangeOf } from './addresses.ts'
 import { PROBE_PORT } from './paths.ts'
 import type { Attachment } from './state.ts'
 import type { Topology } from './topology.ts'
 
 export const TABLE = 'ip fleetd'
+export const GUARD_TABLE = 'ip fleetd-guard'
 export const WIREGUARD_INTERFACE = 'fleetd-wg'
 /** Marks the packets that this table has admitted, for the host's other firewalls (see iptables.ts). */
 export const ADMITTED = '0x1000000'
+/** Tells the guard that this table has seen a packet. The guard clears it in the same hook, so no route depends on it. */
+const SEEN = '0x2000000'
 /** The bridges of the containers that are not on the private network. They count as the host. */
 const DEFAULT_BRIDGES = '{ "docker0", "podman0", "cni-podman0" }'
 const WG = `"${WIREGUARD_INTERFACE}"`
@@ -51,6 +54,38 @@ export function rulesOf(input: RulesInput): string {
     ...translation(input),
   ]
   return `${DELETE_TABLE}table ${TABLE} {\n${parts.join('\n')}\n}\n`
+}
+
+type Guarded = Pick<RulesInput, 'ownBlocks' | 'lingering'>
+
+/** Matches the packets from or to this host's apps, and those that pass the tunnel. */
+function guardedPackets({ ownBlocks, lingering }: Guarded, tunnel: 'iifname' | 'oifname'): string[] {
+  const outside = lingering.filter(subnet => !ownBlocks.includes(blockOf(subnet)))
+  const own = `{ ${[...ownBlocks.map(blockAt), ...outside.map(appSubnetAt)].map(subnetText).join(', ')} }`
+  return [`ip daddr ${own}`, `ip saddr ${own}`, `${tunnel} ${WG}`]
+}
+
+/** Returns the guard's chains, on one line. They run right after the table's chains `tunnel` and `leaving`. */
+export function guardRulesOf(input: Guarded): string {
+  const unlessSeen = (matches: readonly string[], exempt: string): string[] => [
+    'ct state established,related accept',
+    ...matches.map(match => `${match} meta mark & ${SEEN} != 0 meta mark set meta mark ^ ${SEEN} accept`),
+    `${exempt} accept`,
+    ...matches.map(match => `${match} drop`),
+  ]
+  const chains = {
+    // What arrives on lo has passed `leaving`, which lets the daemon's checks through.
+    arriving: ['type filter hook input priority -89', ...unlessSeen(guardedPackets(input, 'iifname'), 'iif "lo"')],
+    leaving: [
+      'type filter hook postrouting priority 1',
+      ...unlessSeen(guardedPackets(input, 'oifname'), 'meta skuid 0'),
+    ],
+    // The kernel stops translating open connections when the last NAT chain is deleted.
+    translate: ['type nat hook prerouting priority -110'],
+  }
+  return Object.entries(chains)
+    .map(([name, rules]) => `chain ${name} { ${rules.join('; ')}; };`)
+    .join(' ')
 }
 
 const set = (name: string, subnets: readonly string[]): string =>
@@ -123,15 +158,21 @@ function isolation(input: RulesInput): string[] {
     'reject',
   ]
   const clamp = `oifname ${WG} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`
+  const markSeen = (tunnel: 'iifname' | 'oifname'): string[] =>
+    guardedPackets(input, tunnel).map(
+      match => `ct state & (established | related) == 0 ${match} meta mark set meta mark | ${SEEN}`,
+    )
+  const tunnel = [...markSeen('iifname'), `${probe} reject`, `udp dport ${port} goto admit`]
+  // Without the tunnel, these packets would take the default route, in plain text.
+  const leaving = [`ip daddr @blocks ip daddr != @own oifname != ${WG} drop`, ...markSeen('oifname')]
   return [
     chain('admit', [`meta mark set meta mark | ${ADMITTED} accept`]),
     ...apps,
     chain('arriving', arriving, 'filter hook prerouting priority -90'),
     chain('from-host', fromHost, 'filter hook output priority -90'),
     chain('forwarded', [...refuseNames, clamp], 'filter hook forward priority -90'),
-    chain('tunnel', [`${probe} reject`, `udp dport ${port} goto admit`], 'filter hook input priority -90'),
-    // Without the tunnel, these packets would take the default route, in plain text.
-    chain('leaving', [`ip daddr @blocks ip daddr != @own oifname != ${WG} drop`], 'filter hook postrouting priority 0'),
+    chain('tunnel', tunnel, 'filter hook input priority -90'),
+    chain('leaving', leaving, 'filter hook postrouting priority 0'),
   ]
 }
 

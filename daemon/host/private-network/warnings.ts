@@ -31,3 +31,6 @@ export function peerWarnings(faults: ReadonlyMap<NetworkMember, PeerFault | unde
     return names.length === 0 ? [] : text(`${names.slice(0, MAX_NAMED).join(', ')}${more}`, settings)
   })
 }
+
+export const guardWarning = (cause: string): string =>
+  `"nft flush ruleset" would expose this host's private apps, because their guard cannot be loaded: ${cause}; it needs Linux 5.12 and nftables 0.9.9 or later`

@@ -1,28 +1,35 @@
+import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { deploy, expectExit, writeFiles } from '../../process/deploy/fleet.ts'
-import { runWithin } from '../../support/isolated-host.ts'
+import { runWithin, spawnWithin } from '../../support/isolated-host.ts'
 import { lacks } from '../../support/needs.ts'
 import { allSeeAlive } from '../support.ts'
-import { answering, type Machine, SITE_NEEDS, Site, SOON } from './site.ts'
+import { answering, type Machine, NOBODY, SITE_NEEDS, Site, SOON, STOP_GUARD } from './site.ts'
 
 const CHECK = { interval: '1s', timeout: '5s' }
+const ECHO = { network: 'private', services: { echo: { port: 7 } }, checks: [{ tcp: 7, ...CHECK }] }
 const PATIENTLY = { ...SOON, timeout: 90_000 }
 
 describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { timeout: 240_000 }, () => {
   let site: Site
   let [a, b, c] = [] as Machine[]
 
-  /** Deploys a service that answers with its name. On a, b and c it is a program, a container and a container. */
+  /**
+   * Deploys a service that answers with its name, and does so on the private port 81 too. On a it is a program, and
+   * elsewhere a container.
+   */
   async function offer(name: string, host: Machine) {
     const services = { [name]: { port: 80 } }
     if (host !== a) {
       const run = { network: 'private', services, checks: [{ tcp: 80, ...CHECK }] }
-      return site.deploy({ name, hosts: [host.name], ...answering(80, name), run })
+      const { script, files } = answering(80, name)
+      return site.deploy({ name, hosts: [host.name], script: `httpd -p 81 -h /www; ${script}`, files, run })
     }
     const directory = writeFiles(join(site.box.dir, 'apps', name), { 'www/index.html': name })
-    const command = 'exec busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:80 -h www'
+    const command =
+      'busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:81 -h www & exec busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:80 -h www'
     const run = { network: 'private', command, services, checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:80', ...CHECK }] }
     return deploy(a.daemon, directory, { name, placement: { hosts: [host.name] }, run })
   }
@@ -41,11 +48,22 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
   const doctorSays = async (): Promise<string> => (await a.daemon.ctl('doctor')).stdout
   const stateFile = ({ daemon }: Machine): string => join(daemon.dir, 'network.json')
 
+  const instanceOn = (host: Machine): string =>
+    host.sh(`getent hosts instances.on-${host.name}.on-${host.name}.stack.fleet`).split(' ')[0]!
+
+  /** The prefix that runs one of the host's programs in the network of an app's container. */
+  function inside(host: Machine, app: string): string[] {
+    const engine = host === b ? 'podman' : 'docker'
+    const pid = host.sh(`${engine} inspect --format={{.State.Pid}} $(${engine} ps -qf name=${app})`).trim()
+    return ['nsenter', `--target=${pid}`, '--net']
+  }
+
   async function cutPower(host: Machine): Promise<void> {
     host.daemon.kill('SIGKILL')
     await host.daemon.exited()
     const engine = { b: 'podman rm --all --force --time=0', c: 'docker rm --force $(docker ps --quiet)' }[host.name]
     host.sh(`${engine ?? `pkill -KILL --ns $$ --nslist net -f '^busybox httpd'`}
+      ${STOP_GUARD}
       ip link del fleetd-wg; nft delete table ip fleetd; ip route flush proto 194; ip address flush dev lo label lo:fleetd`)
   }
 
@@ -59,6 +77,11 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     for (const host of [a, b])
       host.sh(`iptables -P FORWARD DROP; iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT
         iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -p tcp --dport 7946 -j ACCEPT`)
+    // Like wg-quick with a default route, on a host that filters by reverse path.
+    b.sh(`ip link add vpn up type veth peer name vpn-peer; ip link set vpn-peer up
+      ip route add default dev vpn table 51820
+      ip rule add not fwmark 51820 table 51820; ip rule add table main suppress_prefixlength 0
+      sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv4.conf.all.src_valid_mark=1`)
   }, 300_000)
   afterAll(() => site?.close(), 120_000)
 
@@ -72,7 +95,7 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     expect(a.sh('nft list tables; ip link')).not.toMatch(/table ip fleetd|fleetd-wg/)
   })
 
-  test('hosts reach each other beside a firewall that drops by default', async () => {
+  test('hosts reach each other beside a VPN and a firewall that drops by default', async () => {
     for (const result of await Promise.all([a, b, c].map(host => offer(`on-${host.name}`, host)))) expectExit(result, 0)
     await untilAllReachEachOther()
   })
@@ -134,8 +157,6 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     runWithin(site.lan.within, 'ip', 'link', 'set', 'dev', 'c', 'nomaster')
     for (const host of [b, c]) host.daemon = await host.daemon.restart()
     for (const host of [b, c]) await untilAllReachEachOther([host])
-    const instanceOn = (host: Machine): string =>
-      host.sh(`getent hosts instances.on-${host.name}.on-${host.name}.stack.fleet`).split(' ')[0]!
     expect(instanceOn(c)).toBe(instanceOn(b))
 
     runWithin(site.lan.within, 'ip', 'link', 'set', 'dev', 'c', 'master', 'lan')
@@ -158,6 +179,65 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
       .toMatch(/a: the private network does not reach b; allow UDP port 7946/)
     b.sh('nft delete table ip path')
     await expect.poll(doctorSays, { ...PATIENTLY, interval: 2_000 }).not.toContain('private network')
+  })
+
+  test('private ports stay closed and connections stay open if the ruleset is flushed while no daemon runs', async () => {
+    expectExit(await site.deploy({ name: 'echo', hosts: ['b'], script: 'busybox nc -ll -p 7 -e cat', run: ECHO }), 0)
+    const hosts = [a, b, c]
+    const [addresses, outsider] = [hosts.map(instanceOn), await site.plug('outsider', 'program')]
+    for (const [at, host] of hosts.entries()) {
+      const gateway = /inet (\S+)\//.exec(host.sh('ip -4 address show dev eth0'))![1]
+      outsider.sh(`ip route add ${addresses[at]} via ${gateway}`)
+    }
+    const [inEcho, inC] = [inside(b, 'echo'), inside(c, 'on-c')]
+    const client = spawnWithin(
+      c.within,
+      ...inC,
+      'busybox',
+      'nc',
+      c.sh('getent hosts echo.service.fleet').split(' ')[0]!,
+      '7',
+    )
+    const echoes = async (text: string): Promise<void> => {
+      client.stdin!.write(text)
+      expect(String((await once(client.stdout!, 'data', { signal: AbortSignal.timeout(SOON.timeout) }))[0])).toBe(text)
+    }
+    await echoes('before')
+    for (const { daemon } of hosts) daemon.kill('SIGKILL')
+    await Promise.all(hosts.map(({ daemon }) => daemon.exited()))
+    const flush = (host: Machine): string => host.sh('iptables-save >/run/iptables; nft flush ruleset')
+
+    // Nothing vouches for the source addresses of a host that has lost its table.
+    flush(c)
+    const intoTunnel = await c.get(`http://${addresses[1]}/`, ...NOBODY)
+    for (const host of [a, b]) flush(host)
+    const answers = hosts.map(async (host, at) => {
+      const url = `http://${addresses[at]}:81/`
+      const [root, user, lan, stack] = await Promise.all([
+        host.get(url),
+        host.get(url, ...NOBODY),
+        outsider.get(url),
+        b.get(url, ...inEcho),
+      ])
+      return { root, user, lan, stack }
+    })
+    expect
+      .soft(await Promise.all(answers))
+      .toEqual(hosts.map(({ name }) => ({ root: `on-${name}`, user: '', lan: '', stack: '' })))
+    expect.soft(intoTunnel).toBe('')
+    await echoes('after')
+    client.kill()
+
+    for (const host of hosts) host.sh('iptables-restore </run/iptables')
+    for (const host of hosts) host.daemon = await host.daemon.restart()
+    await untilAllReachEachOther()
+    expectExit(await a.daemon.ctl('undeploy', 'echo'), 0)
+  })
+
+  test('an emptied table and a guard whose process was killed are restored', async () => {
+    a.sh(`${STOP_GUARD}; nft flush table ip fleetd`)
+    await expect.poll(() => a.sh('nft list ruleset'), SOON).toMatch(/goto admit.*table ip fleetd-guard/s)
+    expect(await a.get(`http://${instanceOn(a)}:81/`, ...NOBODY)).toBe('')
   })
 
   test('nothing is left once the last app is undeployed', async () => {

@@ -26,6 +26,9 @@ export const SITE_NEEDS = [
   'curl',
 ]
 export const SOON = { timeout: 60_000, interval: 250 }
+export const NOBODY = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-groups']
+/** A script that ends the processes which own the table `ip fleetd-guard`. */
+export const STOP_GUARD = `for group in $(nft list table ip fleetd-guard 2>/dev/null | sed -n 's/.*"process group \\([0-9]*\\),.*/\\1/p'); do kill -TERM -$group; done`
 
 export interface Machine {
   readonly name: string
@@ -136,8 +139,8 @@ export class Site {
     for (const { daemon } of this.machines) daemon?.kill('SIGKILL')
     for (const resolver of this.resolvers) resolver.kill('SIGKILL')
     for (const host of this.hosts) {
-      // This ends wireguard-go.
-      runWithin(host.within, 'sh', '-c', 'ip link del fleetd-wg; true')
+      // Deleting its interface ends wireguard-go.
+      runWithin(host.within, 'sh', '-c', `${STOP_GUARD}; ip link del fleetd-wg; true`)
       await host.close()
     }
     this.lan.close()

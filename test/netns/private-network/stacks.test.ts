@@ -8,9 +8,8 @@ import { runWithin, spawnWithin } from '../../support/isolated-host.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { allSeeAlive } from '../support.ts'
-import { answering, type Machine, SITE_NEEDS, Site, SOON } from './site.ts'
+import { answering, type Machine, NOBODY, SITE_NEEDS, Site, SOON } from './site.ts'
 
-const NOBODY = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-groups']
 const CHECK = { interval: '1s', timeout: '5s' }
 
 /** nginx looks `db` up once, when it starts. */
