@@ -63,6 +63,9 @@ export async function openPrivateNetwork(init: PrivateNetworkInit): Promise<Priv
   return network
 }
 
+const notReady = (problem: string): FleetError =>
+  new FleetError('unavailable', `the private network is not ready: ${problem}`)
+
 class Network implements PrivateNetwork {
   private readonly range: Subnet
   private readonly book: AddressBook
@@ -71,6 +74,8 @@ class Network implements PrivateNetwork {
   private readonly kernel: Kernel
   private readonly paths = new Paths()
   private readonly inTurn = createSerialQueue()
+  /** A second start of an app would otherwise find its subnet before the rules for it are loaded. */
+  private readonly oneAttachment = createSerialQueue()
   private view: (() => LocalView) | undefined
   private key: string | undefined
   private topology: Topology | undefined
@@ -148,34 +153,36 @@ class Network implements PrivateNetwork {
     }
   }
 
-  async attach(place: NetworkPlace, uid?: number): Promise<string> {
-    const known = this.book.find(place)
-    let unsaved: string | undefined
-    if (known === undefined || (uid !== undefined && !known.uids.includes(uid))) {
-      await this.inTurn(async () => {
-        this.book.attach(place, await this.surroundings())
-        if (uid !== undefined) this.book.setUsers(place, uids => [...new Set([...uids, uid])])
-        this.keepsRulesUntil = undefined
-        await this.addressFile.save(this.book.toStore()).catch(error => {
-          unsaved = toFleetError(error).message
-        })
-      })
-      await this.update()
-    }
-    const subnet = this.subnetOf(place)
-    // An app that has its subnet needs only the rules. A new subnet must also be saved and announced.
-    const isNew = known === undefined
-    const problem =
-      (isNew ? unsaved : undefined) ??
-      (isNew || this.topology === undefined ? this.problem : undefined) ??
-      this.kernel.problems.get('rules')
-    if (problem === undefined && subnet !== undefined) return subnet
-    if (isNew) this.book.detach(place)
-    void this.update()
-    throw new FleetError(
-      'unavailable',
-      `the private network is not ready: ${problem ?? 'this host is changing its addresses'}`,
-    )
+  attach(place: NetworkPlace, uid?: number): Promise<string> {
+    return this.oneAttachment(async () => {
+      const known = this.book.find(place)
+      const isNew = known === undefined
+      if (isNew || (uid !== undefined && !known.uids.includes(uid))) {
+        await this.inTurn(() => this.allocate(place, uid))
+        await this.update()
+      }
+      const subnet = this.subnetOf(place)
+      // An app that has its subnet needs only the rules. A new subnet must also be announced.
+      const problem =
+        (isNew || this.topology === undefined ? this.problem : undefined) ?? this.kernel.problems.get('rules')
+      if (problem === undefined && subnet !== undefined) return subnet
+      if (isNew) this.book.detach(place)
+      void this.update()
+      throw notReady(problem ?? 'this host is changing its addresses')
+    })
+  }
+
+  /** A new subnet is saved before anyone learns of it, or a restarted daemon could give it to another app. */
+  private async allocate(place: NetworkPlace, uid: number | undefined): Promise<void> {
+    const isNew = this.book.find(place) === undefined
+    this.book.attach(place, await this.surroundings())
+    if (uid !== undefined) this.book.setUsers(place, uids => [...new Set([...uids, uid])])
+    await this.addressFile.save(this.book.toStore()).catch(error => {
+      if (!isNew) return
+      this.book.detach(place)
+      throw notReady(toFleetError(error).message)
+    })
+    this.keepsRulesUntil = undefined
   }
 
   subnetOf(place: NetworkPlace): string | undefined {
