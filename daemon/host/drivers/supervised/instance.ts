@@ -13,7 +13,7 @@ import { createProgram, type Program, type ProgramSpec } from '../process/progra
 import { DEFAULT_STOP } from '../process/stop-order.ts'
 import type { ProgramHost, ProgramInstance, Variables } from '../runtime.ts'
 import { VariableFollower } from '../variables/follower.ts'
-import type { Workload } from '../workload.ts'
+import { expandRun, type Workload } from '../workload.ts'
 import type { Workloads } from './workloads.ts'
 
 const RESOLVE_RETRY_MS = 15_000
@@ -59,7 +59,7 @@ export class Instance implements MonitoredProgram {
   private readonly follower: VariableFollower
   /** The settings and environment that the current run was started with. */
   private started: Started | undefined
-  private adoptedAt: { readonly subnet: string; readonly address: string } | undefined
+  private adoptedAt: { readonly subnet: string; readonly address: string; readonly variables: Variables } | undefined
   private resolveAgainAt = 0
 
   constructor(
@@ -97,7 +97,8 @@ export class Instance implements MonitoredProgram {
     const { subnet, address } = this.started?.instance.attached ?? this.adoptedAt ?? {}
     if (subnet === undefined || address === undefined) return undefined
     const servicePorts = this.services().map(({ port, protocol }) => ({ port, protocol }))
-    return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(this.run()) : [] }
+    const run = this.started?.instance.run ?? expandRun(this.run(), this.adoptedAt!.variables)
+    return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(run) : [] }
   }
 
   /** The environment for hooks and checks. `image` is the one that they are run for. */
@@ -200,7 +201,8 @@ export class Instance implements MonitoredProgram {
     // A running container keeps its ports while its environment cannot be prepared.
     const address = variables?.FLEET_PRIVATE_ADDRESS
     this.address ??= address
-    this.adoptedAt = address === undefined ? undefined : { address, subnet: subnetAround(address) }
+    this.adoptedAt =
+      address === undefined ? undefined : { address, subnet: subnetAround(address), variables: variables! }
     await this.resolve(variables)
       .then(instance => this.layer.workloads.runtimes.of(this.workload()!)?.adopt?.(instance))
       .catch(error =>
