@@ -14,6 +14,7 @@ import {
   startIsolatedHost,
   startResolver,
 } from '../../support/isolated-host.ts'
+import { eventually } from '../../support/wait.ts'
 
 export const SITE_NEEDS = [
   ...ISOLATED_HOST_NEEDS,
@@ -85,6 +86,8 @@ export class Site {
       `ip link add name ${name} up master lan type veth peer name eth0 netns ${host.pid}`,
     )
     sh(`ip address add ${address}/24 dev eth0; ip link set eth0 up; echo 'nameserver 127.0.0.153' >/etc/resolv.conf`)
+    // The kernel may take a second to report the link as running, and until then an invite would lack its address.
+    await eventually(`the link of ${name} to be up`, () => sh('ip link show dev eth0').includes('state UP'))
     const get = async (url: string, ...prefix: string[]): Promise<string> => {
       const curl = spawnWithin(within, ...prefix, 'curl', '-sf', '--noproxy', '*', '--max-time', '2', url)
       return (await curl.stdout!.toArray()).join('').trim()
