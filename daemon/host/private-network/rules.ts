@@ -56,12 +56,15 @@ export function rulesOf(input: RulesInput): string {
   return `${DELETE_TABLE}table ${TABLE} {\n${parts.join('\n')}\n}\n`
 }
 
+/** nft turns a list of one into a comparison, which is faster than a named set. */
+const listOf = (subnets: readonly Subnet[]): string => `{ ${subnets.map(subnetText).join(', ')} }`
+
 type Guarded = Pick<RulesInput, 'ownBlocks' | 'lingering'>
 
 /** Matches the packets from or to this host's apps, and those that pass the tunnel. */
 function guardedPackets({ ownBlocks, lingering }: Guarded, tunnel: 'iifname' | 'oifname'): string[] {
   const outside = lingering.filter(subnet => !ownBlocks.includes(blockOf(subnet)))
-  const own = `{ ${[...ownBlocks.map(blockAt), ...outside.map(appSubnetAt)].map(subnetText).join(', ')} }`
+  const own = listOf([...ownBlocks.map(blockAt), ...outside.map(appSubnetAt)])
   return [`ip daddr ${own}`, `ip saddr ${own}`, `${tunnel} ${WG}`]
 }
 
@@ -102,6 +105,8 @@ function isolation(input: RulesInput): string[] {
   const { attachments, instances, port, ownBlocks, bridges } = input
   const closed = input.lingering.map(subnet => `ip daddr ${subnetText(appSubnetAt(subnet))} ct state new drop`)
   const names = subnetText(nameRangeOf(input.range))
+  const range = subnetText(input.range)
+  const own = listOf(ownBlocks.map(blockAt))
   const servicesIn = (subnet: number): string[] =>
     instances
       .filter(each => ipNumber(each.subnet) === subnet)
@@ -124,6 +129,10 @@ function isolation(input: RulesInput): string[] {
   const arriving = [
     'iif "lo" accept',
     ...closed,
+    // Most packets get their verdict from one of these three, which spare them the sets that grow with the group.
+    `ip saddr != ${range} ip daddr != ${range} iifname != ${WG} accept`,
+    `iifname ${WG} ct state established goto admit`,
+    `ip saddr ${own} ct state established fib saddr . iif oif exists goto admit`,
     `ip saddr @blocks ip saddr != @own iifname != ${WG} drop`,
     'ip saddr @blocks fib saddr . iif oif missing drop',
     'ct state established,related ip saddr @blocks goto admit',
@@ -158,13 +167,14 @@ function isolation(input: RulesInput): string[] {
     'reject',
   ]
   const clamp = `oifname ${WG} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`
-  const markSeen = (tunnel: 'iifname' | 'oifname'): string[] =>
-    guardedPackets(input, tunnel).map(
-      match => `ct state & (established | related) == 0 ${match} meta mark set meta mark | ${SEEN}`,
-    )
-  const tunnel = [...markSeen('iifname'), `${probe} reject`, `udp dport ${port} goto admit`]
+  const markSeen = (tunnel: 'iifname' | 'oifname'): string[] => [
+    'ct state established,related accept',
+    ...guardedPackets(input, tunnel).map(match => `${match} meta mark set meta mark | ${SEEN}`),
+  ]
+  const tunnel = [`udp dport ${port} meta mark set meta mark | ${ADMITTED}`, `${probe} reject`, ...markSeen('iifname')]
   // Without the tunnel, these packets would take the default route, in plain text.
-  const leaving = [`ip daddr @blocks ip daddr != @own oifname != ${WG} drop`, ...markSeen('oifname')]
+  const plainText = `ip daddr ${range} oifname != ${WG} ip daddr != ${own} ip daddr @blocks drop`
+  const leaving = [plainText, ...markSeen('oifname')]
   return [
     chain('admit', [`meta mark set meta mark | ${ADMITTED} accept`]),
     ...apps,
