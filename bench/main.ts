@@ -3,7 +3,21 @@ import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 
 const QUICK = ['cli', 'idle', 'members']
-const ALL = [...QUICK, 'serf', 'rollout', 'nomad', 'fleet', 'scale', 'stream', 'swarm', 'delta', 'deploy', 'oci', 'sim']
+const ALL = [
+  ...QUICK,
+  'serf',
+  'rollout',
+  'nomad',
+  'fleet',
+  'scale',
+  'stream',
+  'swarm',
+  'delta',
+  'deploy',
+  'oci',
+  'network',
+  'sim',
+]
 
 const [name, ...flags] = process.argv.slice(2)
 if (name !== undefined && !ALL.includes(name)) {

@@ -13,6 +13,7 @@ import { type Address, PLAN, parseToken, sign, toDocument } from '../protocol/in
 import { type Daemon, FLEETD, type Sandbox, sandbox } from '../test/support/daemons.ts'
 import { eventually } from '../test/support/wait.ts'
 import { type Figure, report } from './report.ts'
+import { blocksOf, longestBlock, PROBE } from './scale/blocks.ts'
 import { APP, GROUP, MockHost, type Release } from './scale/hosts.ts'
 import { type MockPeer, startMockPeer } from './scale/peer.ts'
 import { read, whileReading } from './scale/readers.ts'
@@ -122,27 +123,15 @@ async function measure(box: Sandbox, size: number): Promise<void> {
 }
 
 function startDaemon(box: Sandbox): Promise<Daemon> {
-  const probe = `NODE_OPTIONS=--require ${JSON.stringify(join(import.meta.dirname, 'scale/probe.cjs'))}`
   const profiles = values.profiles === undefined ? [] : [`SCALE_PROFILES=${resolve(values.profiles)}`]
   return box.start({
     name: 'voter',
     group: GROUP,
     init: true,
     program,
-    within: ['env', probe, ...profiles],
+    within: ['env', PROBE, ...profiles],
     flags: ['--profile', 'lan', '--log-level', 'info', '--no-relay'],
   })
-}
-
-/** Returns the CPU time, in milliseconds, of each event loop stall that the daemon logged after `since`. */
-function blocksOf(daemon: Daemon, kind: 'loading' | 'blocked', since: number): number[] {
-  return [...daemon.log().matchAll(new RegExp(`^${kind} (\\d+) ([\\d.]+)$`, 'gm'))]
-    .filter(([, at]) => Number(at) >= since)
-    .map(([, , ms]) => Number(ms))
-}
-
-function longestBlock(...args: Parameters<typeof blocksOf>): number {
-  return Math.max(0, ...blocksOf(...args))
 }
 
 /** Deploys a release while the daemon is the fleet's only member. */

@@ -18,6 +18,7 @@ import {
   type NodeId,
   type NodeRecord,
   nodeIdOf,
+  type PrivateNetworkRecord,
   packCoordinate,
   RECORD,
   RUNS_RELEASES,
@@ -45,6 +46,8 @@ export class MockHost {
   readonly zone: string
   readonly hasFailed: boolean
   readonly certificate: Uint8Array
+  /** The host's part of the private network, if it is on it. */
+  network: PrivateNetworkRecord | undefined
   readonly #token: InviteToken
   #seq = 0
 
@@ -75,6 +78,7 @@ export class MockHost {
       version: '0.3.0',
       features: [...FEATURES, RUNS_RELEASES],
       services: [{ name: APP, port: 8080, protocol: 'tcp' }],
+      ...(this.network && { network: this.network }),
     }
     return sign(RECORD, this.#token.fleet, wallClock(), body, [this.key])
   }

@@ -23,6 +23,8 @@ const COORDINATE = { vector: Array.from({ length: 8 }, () => 0), height: 0.000_1
 
 export interface MockPeer {
   readonly network: Network
+  /** Gossips a host's new record. */
+  announce(host: MockHost): void
   /** Gossips a host's new health report. */
   report(host: MockHost, release: Release, state: LayerState): void
   publishAuditHead(host: MockHost): void
@@ -63,7 +65,10 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
   function refute(message: Uint8Array): void {
     const [kind, bytes] = decodeGossip(message)
     const host = kind === 'suspicion' ? byNode.get(open(SUSPICION, fleet, bytes).body.subject) : undefined
-    if (host === undefined || host.hasFailed) return
+    if (host !== undefined && !host.hasFailed) announce(host)
+  }
+
+  function announce(host: MockHost): void {
     const record = host.record(addressOf(host))
     table.mergeRecord(record)
     network.publish('members', encodeGossip('record', record.bytes))
@@ -95,6 +100,7 @@ export async function startMockPeer({ fleet, hosts, running, daemon }: MockPeerI
 
   return {
     network,
+    announce,
     report(host, release, state) {
       const report = host.healthReport(release, state)
       table.mergeHealthReport(report)
