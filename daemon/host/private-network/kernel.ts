@@ -3,12 +3,12 @@ import { toFleetError } from '../../../protocol/index.ts'
 import { ipNumber } from '../../../protocol/input/ipv4.ts'
 import { instanceAddressesIn } from '../drivers/index.ts'
 import { hostAddressIn, nameRangeOf } from './addresses.ts'
+import { dropStaleFlows } from './flows.ts'
 import { applyGuard, removeGuard } from './guard.ts'
 import { acceptAdmitted } from './iptables.ts'
 import { allowLoopbackTo, applyRouting, bridgesOf, hostAddresses, type Routing } from './routes.ts'
 import { DELETE_TABLE, guardRulesOf, type RulesInput, rulesOf, TABLE } from './rules.ts'
 import { runTool } from './tools.ts'
-import { dropStaleFlows } from './udp-flows.ts'
 import { removeOtherPeers, removeWireGuard, type WireGuard, type WireGuardPeer } from './wireguard.ts'
 
 export interface Desired extends Omit<RulesInput, 'bridges'> {

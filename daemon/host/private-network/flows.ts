@@ -1,5 +1,6 @@
-// The kernel translates a flow once. A TCP client reconnects, but a UDP client that keeps sending from one port would
-// stay with a stopped instance forever. Deleting its flow makes the kernel choose again.
+// The kernel translates a flow once. A UDP client that keeps sending from one port would stay with a stopped instance
+// forever, and an unanswered TCP connection would pass that instance on to the next one from its port, for two minutes.
+// Deleting the flow makes the kernel choose again.
 import { inSubnet, ipNumber, type Subnet } from '../../../protocol/input/ipv4.ts'
 import type { PortForward } from '../drivers/index.ts'
 import { runTool } from './tools.ts'
@@ -30,8 +31,13 @@ export function staleFlows(listing: string, { range, instances, forwards, hostAd
 }
 
 export async function dropStaleFlows(targets: FlowTargets): Promise<void> {
-  const listing = await runTool('conntrack', ['-L', '-p', 'udp'])
-  // This fails if the flow has expired meanwhile.
-  for (const filter of staleFlows(listing, targets))
-    await runTool('conntrack', ['-D', '-p', 'udp', ...filter.split(' ')]).catch(() => undefined)
+  for (const [kind, forwards] of [
+    [['-p', 'tcp', '--state', 'SYN_SENT'], []],
+    [['-p', 'udp'], targets.forwards],
+  ] as const) {
+    const listing = await runTool('conntrack', ['-L', ...kind])
+    // This fails if the flow has expired meanwhile.
+    for (const filter of staleFlows(listing, { ...targets, forwards }))
+      await runTool('conntrack', ['-D', ...kind, ...filter.split(' ')]).catch(() => undefined)
+  }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { staleFlows } from '../../../../daemon/host/private-network/udp-flows.ts'
+import { staleFlows } from '../../../../daemon/host/private-network/flows.ts'
 import { parseSubnet } from '../../../../protocol/input/ipv4.ts'
 
 const flow = (to: string, port: number, answeredBy = to, state = '') =>
@@ -25,5 +25,14 @@ test('only flows to a stopped instance, and those older than their published por
   expect(staleFlows(listing, targets)).toEqual([
     '--dst-nat --reply-src 10.48.1.18',
     '--reply-src 192.0.2.1 --orig-port-dst 8125',
+  ])
+})
+
+test('an unanswered TCP connection to a stopped instance is deleted', () => {
+  const attempt = (to: string): string =>
+    `tcp 6 117 SYN_SENT src=10.48.2.18 dst=10.63.240.1 sport=33042 dport=80 [UNREPLIED] src=${to} dst=10.48.2.18 sport=80 dport=33042 mark=0 use=1`
+  const targets = { range: parseSubnet('10.48.0.0/12'), instances: ['10.48.1.19'], forwards: [], hostAddresses: [] }
+  expect(staleFlows(['10.48.1.18', '10.48.1.19'].map(attempt).join('\n'), targets)).toEqual([
+    '--dst-nat --reply-src 10.48.1.18',
   ])
 })
