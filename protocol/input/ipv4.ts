@@ -5,8 +5,22 @@ export interface Subnet {
   readonly size: number
 }
 
-export const ipNumber = (address: string): number =>
-  address.split('.').reduce((sum, part) => sum * 256 + Number(part), 0)
+const DOT = '.'.charCodeAt(0)
+const ZERO = '0'.charCodeAt(0)
+
+/** `address` must be valid. This allocates nothing, because a large group's rules need tens of thousands of calls. */
+export function ipNumber(address: string): number {
+  let sum = 0
+  let part = 0
+  for (let at = 0; at < address.length; at++) {
+    const code = address.charCodeAt(at)
+    if (code === DOT) {
+      sum = (sum + part) * 256
+      part = 0
+    } else part = part * 10 + code - ZERO
+  }
+  return sum + part
+}
 
 export const ipText = (address: number): string =>
   `${address >>> 24}.${(address >>> 16) & 255}.${(address >>> 8) & 255}.${address & 255}`

@@ -2,6 +2,7 @@ import { isIPv4 } from 'node:net'
 import type { Logger } from 'pino'
 import { FleetError, type PrivateNetworkRecord, toFleetError } from '../../../protocol/index.ts'
 import { ipNumber, ipText, parseSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
+import { yieldIfBusy } from '../../base/round-budget.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { JsonFile } from '../../base/state/index.ts'
 import { isRoot, type NetworkAccess, type NetworkPlace } from '../drivers/index.ts'
@@ -289,6 +290,7 @@ class Network implements PrivateNetwork {
     if (isRepair || this.topology === undefined || book.attachments !== this.attached) this.routes = await otherRoutes()
     this.attached = book.attachments
     this.key ??= await openKey(keyFileIn(init.dataDir))
+    await yieldIfBusy()
     const topology = await this.claimBlocks(others)
     this.topology = topology
     book.assignNames(topology.targets.keys())
@@ -330,6 +332,7 @@ class Network implements PrivateNetwork {
   }
 
   private async apply(topology: Topology, isRepair: boolean): Promise<void> {
+    await yieldIfBusy()
     const { book, init } = this
     const blocksOf = new Map<NetworkMember, number[]>()
     for (const [block, owner] of topology.owners)
