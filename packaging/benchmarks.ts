@@ -161,6 +161,23 @@ const TRANSFERS: readonly Comparison[] = [
     isHigherBetter: true,
   },
   {
+    title: 'Throughput of the private network',
+    sentence: 'Two containers on two hosts are compared with two hosts that have no firewall, all with wireguard-go.',
+    ours: figure('network', 'throughput: fleetd'),
+    peer: 'WireGuard',
+    theirs: figure('network', 'throughput: WireGuard'),
+    command: 'network',
+    isHigherBetter: true,
+  },
+  {
+    title: 'Latency of the private network',
+    sentence: 'This is the round trip of a small TCP message on the same paths.',
+    ours: figure('network', 'latency: fleetd'),
+    peer: 'WireGuard',
+    theirs: figure('network', 'latency: WireGuard'),
+    command: 'network',
+  },
+  {
     title: 'Pushing a container image',
     sentence: 'skopeo pushes a layer of 512 MiB to the registry.',
     ours: figure('oci', 'fleetd: push of 512 MiB'),
@@ -183,6 +200,7 @@ const FLEET_SIZES = `| Size | Result | Benchmark |
 |---|---|---|
 | 100 real daemons | A deploy to all of them takes ${format(figure('fleet', '100 hosts: deploy, time'))}, limited by the shared cores, and with longer probe timeouts. | \`fleet\` |
 | One real daemon among 4,096 mock members | It peaks at ${format(figure('scale', '4096 members: peak memory'))} as the only voter of a rollout to all of them. | \`scale\` |
+| One real daemon on a private network of 1,000 mock hosts | With 5,000 instances, a change blocks it for at most ${format(figure('network', '1000 hosts: longest block, while instances change'))}, and is in the kernel within ${format(figure('network', '1000 hosts: until a withdrawn instance is out of the rules, worst'))}. | \`network\` |
 | 4,096 simulated hosts | A rollout to a quarter at a time, each healthy for 30 s, takes ${format(figure('rollout-largest', '4096 simulated hosts, 1024 at a time, each healthy for 30 s'))} without the image's transfer. | \`rollout --only largest\` |
 | 10,000 simulated members | All detect a crash within ${format(simulated(10_000, 'one killed, detected by every member'))}, with no limit on CPU or bandwidth. | \`sim\` |`
 

@@ -57,5 +57,9 @@ remove_network() {
 		ip -4 route flush proto 194
 		ip -4 address flush dev lo label lo:fleetd
 	fi
+	# The guard's table goes with the process that owns it.
+	for group in $(nft list table ip fleetd-guard 2>/dev/null | sed -n 's/.*"process group \([0-9]*\),.*/\1/p'); do
+		kill -KILL "-$group"
+	done
 	nft delete table ip fleetd 2>/dev/null
 }
