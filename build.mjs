@@ -343,6 +343,8 @@ export async function bundleJob(source, outfile, version = undefined) {
     format: 'esm',
     // The zstd library reads its WebAssembly from its own folder, which is now that of the bundle.
     banner: { js: `${FROM_COMMONJS}const __dirname=import.meta.dirname;` },
+    // The debug library does without it, and would otherwise get a development dependency's copy.
+    external: ['supports-color'],
     plugins: [onlyEnglish(), requiredBuiltins()],
   })
 }

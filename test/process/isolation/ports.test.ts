@@ -176,8 +176,14 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
     expectExit(await running, 0)
   })
 
-  test('a release that takes the port is rolled back, even if it declares the port', async () => {
+  test('a release that takes the port is rolled back, even if its checks pass at once', async () => {
     expectExit(await deployer(...release('shop', [SHOP])), 0)
+    const run = { checks: [{ tcp: `127.0.0.1:${SHOP}` }] }
+    const rollout = { minHealthy: '200ms', deadline: '3s' }
+    expectExit(await deployer(...release('shop', [DB, SHOP], run, { rollout })), 3)
+  })
+
+  test('a release that takes the port is rolled back, even if it declares the port', async () => {
     const run = { services: { mine: { port: DB, drain: '10ms' } }, checks: [{ tcp: `127.0.0.1:${DB}` }] }
     const result = await deployer(...release('shop', [DB], run, { rollout: { minHealthy: '1s', deadline: '8s' } }))
     expectExit(result, 3)

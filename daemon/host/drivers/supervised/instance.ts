@@ -181,6 +181,8 @@ export class Instance implements MonitoredProgram {
   }
 
   private async foreignAnswer(check: CheckConfig): Promise<string | undefined> {
+    // A restricted program that has taken another app's port must not count as healthy until the next survey.
+    if (this.started?.shell.cgroup !== undefined) await this.layer.init.host.ports?.refresh()
     const { image, run } = this.started?.instance ?? {}
     const pin = image && this.layer.workloads.pins.get(image)
     if (pin === undefined || run === undefined) return undefined
