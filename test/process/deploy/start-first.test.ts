@@ -4,7 +4,7 @@ import { type ChildProcess, execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { busyboxImage, PODMAN_NEEDS, STATIC_BUSYBOX, tarOf, writeFiles } from '../../support/containers.ts'
+import { busyboxImage, hostProgram, PODMAN_NEEDS, STATIC_BUSYBOX, tarOf, writeFiles } from '../../support/containers.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
 import { FULL } from '../../support/full.ts'
@@ -23,11 +23,13 @@ trap 'echo "$VERSION stopped" >>"$FLEET_DATA/events"; kill $!; exit' TERM
 echo "$VERSION is starting"
 test "$VERSION" != crashes || { echo 'cannot find module left-pad' >&2; exit 1; }
 sleep "$START_SECONDS" & wait $!
-busybox httpd -f -p "$PORT" -h www & wait $!`
+# By itself httpd queues only nine connections. A burst after a pause of 100 ms would wait a second for TCP to retry.
+/usr/bin/socat "TCP4-LISTEN:$PORT,reuseaddr,fork,backlog=511" 'EXEC:busybox httpd -i -h www,nofork' 2>/dev/null & wait $!`
 const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\r\\n"'
 
 describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([kind, needs]) => {
-  if (lacks('caddy', 'curl', ...ISOLATED_HOST_NEEDS, ...needs)) return void test.skip('cannot run on this machine')
+  if (lacks('caddy', 'curl', 'socat', ...ISOLATED_HOST_NEEDS, ...needs))
+    return void test.skip('cannot run on this machine')
   let box: Sandbox
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
@@ -46,7 +48,12 @@ describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([k
     const files = { ...page, 'server.sh': SERVER }
     const isProgram = kind === 'program'
     const image = { Cmd: ['sh', 'server.sh'], WorkingDir: '/' }
-    await writeFiles(directory, isProgram ? files : { 'image.tar': await tarOf(await busyboxImage(files, image)) })
+    await writeFiles(
+      directory,
+      isProgram
+        ? files
+        : { 'image.tar': await tarOf(await busyboxImage({ ...files, ...hostProgram('/usr/bin/socat') }, image)) },
+    )
     execFileSync('chmod', ['-R', '755', directory])
     const run = {
       ...(isProgram ? { command: 'exec sh server.sh' } : { ports: ['${FLEET_PORT}:80'] }),
