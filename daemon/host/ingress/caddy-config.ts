@@ -32,6 +32,16 @@ const within = (...routes: object[]): object[] => [{ handler: 'subroute', routes
 /** Keeps a Host header such as ".." out of the file lookups. */
 const IS_DOMAIN = matching('{http.request.host}', '^[a-z0-9][a-z0-9.-]*$')
 
+/** Clients may send a name as it was typed. Caddy cannot change the case of a text, but it can replace each letter. */
+const LETTERS = [...'abcdefghijklmnopqrstuvwxyz'].map(lower => [lower.toUpperCase(), lower] as const)
+const LOWER_CASE_QUERY = { handler: 'rewrite', uri_substring: LETTERS.map(([find, replace]) => ({ find, replace })) }
+const LOWER_CASE_HOST = {
+  match: [matching('{http.request.host}', '[A-Z]')],
+  handle: [
+    { handler: 'headers', request: { replace: { Host: LETTERS.map(([search, replace]) => ({ search, replace })) } } },
+  ],
+}
+
 export function caddyConfig(given: CaddySettings): object {
   const { bind = '', httpPort, httpsPort, password } = given
   const self = hostAndPort(localAddressOf(bind), httpPort)
@@ -40,7 +50,7 @@ export function caddyConfig(given: CaddySettings): object {
     listen: [hostAndPort(bind, port)],
     automatic_https: { disable: true },
     protocols: ['h1', 'h2'],
-    routes,
+    routes: [LOWER_CASE_HOST, ...routes],
   })
   return {
     admin: { disabled: true, config: { persist: false } },
@@ -70,6 +80,7 @@ function plainRoutes({ directory, thumbprint, password, httpsPort, bind = '' }: 
     {
       match: [{ path: [CERTIFICATE_PATH], remote_ip, header: { Authorization: [`Basic ${credentials}`] } }],
       handle: within(
+        { handle: [LOWER_CASE_QUERY] },
         {
           match: [{ file: { root, try_files: ['/{http.request.uri.query.server_name}'] } }],
           handle: [
@@ -90,11 +101,7 @@ function plainRoutes({ directory, thumbprint, password, httpsPort, bind = '' }: 
     },
     { match: [{ path: [settings.INGRESS_HEALTH_PATH] }], handle: respond(200) },
     {
-      match: [
-        { ...IS_DOMAIN, file: { root: `${directory}/${ROUTES}`, try_files: ['/{http.request.host}/'] } },
-        // A name with capitals cannot be looked up here, but the TLS handshake has it in lower case.
-        matching('{http.request.host}', '^[\\w.-]*[A-Z][\\w.-]*$'),
-      ],
+      match: [{ ...IS_DOMAIN, file: { root: `${directory}/${ROUTES}`, try_files: ['/{http.request.host}/'] } }],
       handle: respond(308, { headers: { Location: [location] } }),
     },
     { handle: respond(404) },
@@ -113,11 +120,6 @@ function secureRoutes(given: CaddySettings): object[] {
   // A segment that no route can have ends the match, so a request's text never becomes part of a glob.
   const pattern = `^${'(/[\\w.~-]{1,100})?'.repeat(segments.length)}(/|$)`
   return [
-    {
-      // Some clients send the name as it was typed, but in lower case in the TLS handshake.
-      match: [matching('{http.request.host}', '[A-Z]')],
-      handle: [{ handler: 'headers', request: { set: { Host: ['{http.request.tls.server_name}'] } } }],
-    },
     {
       match: [{ ...IS_DOMAIN, path_regexp: { name: 'path', pattern } }],
       handle: within({

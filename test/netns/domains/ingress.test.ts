@@ -71,7 +71,15 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect(await everyAnswer('https://shop.internal/')).toEqual(['v1', 'v1'])
       const redirect = await curl(outside, podman, 'http://shop.internal/a?b', '-w "%{redirect_url}"')
       expect(redirect).toBe('https://shop.internal/a?b')
+    })
+
+    test('serves a name that was typed with capitals', async () => {
       expect(await curl(outside, podman, 'http://Shop.Internal/', `--location ${trust}`)).toBe('v1')
+      expect(await curl(outside, podman, 'http://Other.Internal/', '-w "%{http_code}"')).toBe('404')
+      // Unlike curl, the clients of Go and OpenSSL keep the capitals in the TLS handshake too.
+      const client = `openssl s_client -quiet -connect ${podman.address}:443 -servername SHOP.Internal`
+      const request = 'GET / HTTP/1.0\\r\\nHost: SHOP.Internal\\r\\n\\r\\n'
+      expect(await outputOf(outside, `printf '${request}' | ${client}`)).toMatch(/^HTTP\/1.0 200 .*^v1/ms)
     })
 
     test('keeps the old release of its app serving while a broken one starts', async () => {
