@@ -13,12 +13,14 @@ import type { Config } from '../config/index.ts'
 import { createLiveConfig } from '../config/live-config.ts'
 import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../host/drivers/index.ts'
 import { openPortGuard } from '../host/ports/index.ts'
+import { type LocalView, openPrivateNetwork, type PrivateNetwork } from '../host/private-network/index.ts'
 import { openStoredSecrets } from '../host/secrets/stored.ts'
 import { usableAddresses } from '../network/addresses/advertised.ts'
 import { createProgramHost } from '../rollout/apps/index.ts'
 import { openBootRecord } from '../rollout/index.ts'
 import { storedReleaseLayers } from '../rollout/layer/release-layers.ts'
 import { notifyReady } from './sd-notify.ts'
+import { networkConfigOf } from './wiring/private-network.ts'
 
 const RETRY_MS = 2_000
 const REMINDER_MS = 10 * 60_000
@@ -40,7 +42,9 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
   remind()
   const reminder = setInterval(remind, REMINDER_MS)
   const ports = await openPortGuard({ dataDir: view.path, log })
-  const drivers = await startDrivers(config, view, { ...(await programHostOf(config, view, log)), ports }, log)
+  const { host, network } = await openHost(config, view, log)
+  const drivers = await startDrivers(config, view, { ...host, ports, network }, log)
+  network?.watch(() => localViewOf(drivers))
   const drained = new Set((await shouldUndrain(view, log)) ? drivers : [])
   // Report readiness even in standby, or systemd would time out and restart the service.
   void notifyReady(log)
@@ -57,6 +61,7 @@ export async function standBy(config: Config, cause: FleetError, log: Logger): P
     clearInterval(reminder)
     await Promise.allSettled(drivers.map(driver => driver.stop({ leaveRunning: true })))
     await ports?.stop()
+    await network?.stop({ leave: false })
   }
 }
 
@@ -82,14 +87,18 @@ async function startDrivers(config: Config, view: DataDirView, host: ProgramHost
   return drivers
 }
 
-async function programHostOf(config: Config, view: DataDirView, log: Logger): Promise<ProgramHost> {
+async function openHost(
+  config: Config,
+  view: DataDirView,
+  log: Logger,
+): Promise<{ host: ProgramHost; network: PrivateNetwork | undefined }> {
   const refuse = (): Promise<void> =>
     Promise.reject(new Error('cannot save fleet membership changes: the data directory is not writable'))
   const trust = createTrust({
     key: view.key,
     store: { saveMembership: refuse, saveRevocations: refuse },
     membership: await view.fleet.load(),
-    revocations: [],
+    revocations: await view.revocations.load(),
     now: () => millis(Date.now()),
     known: () => false,
     alone: () => true,
@@ -98,7 +107,28 @@ async function programHostOf(config: Config, view: DataDirView, log: Logger): Pr
   const live = createLiveConfig(config, { store: view, trust, directory: createMemberDirectory(seededRandom(0)), log })
   const secrets = await openStoredSecrets(view.path, trust.authority(), log)
   const host = createProgramHost({ config, labels: live.expectedLabels, images: { get: () => undefined }, secrets })
-  return { ...host, usableAddresses: () => usableAddresses(config) }
+  const { group } = await live.expectedLabels()
+  const network = await openPrivateNetwork({
+    self: nodeIdOf(view.key.publicKey),
+    dataDir: view.path,
+    config: networkConfigOf(config),
+    log,
+    isStandby: true,
+    members: () => [],
+    group: () => group,
+    isRevoked: id => trust.authority()?.revoked.has(id) === true,
+    announce: () => undefined,
+  })
+  return { host: { ...host, usableAddresses: () => usableAddresses(config) }, network }
+}
+
+function localViewOf(drivers: readonly Driver[]): LocalView {
+  const apps = drivers.map(driver => ({
+    instances: driver.settings().privateInstances,
+    health: driver.health().health,
+    isWithdrawn: false,
+  }))
+  return { apps, services: [] }
 }
 
 /** Whether to undrain the host: true if it was drained by a shutdown, and has no operator drain or reboot lock. */

@@ -1,6 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import { GOING_DOWN } from '../../../rollout/index.ts'
-import { type LocalView, openPrivateNetwork, type PrivateNetwork } from '../../host/private-network/index.ts'
+import type { Config } from '../../config/index.ts'
+import {
+  type LocalView,
+  openPrivateNetwork,
+  type PrivateNetwork,
+  type PrivateNetworkInit,
+} from '../../host/private-network/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import { endpointOf, parseAddress } from '../../network/index.ts'
 import type { LayerSet } from '../../rollout/index.ts'
@@ -8,13 +14,18 @@ import type { DaemonContext } from './context.ts'
 
 const NOBODY: readonly never[] = []
 
+export const networkConfigOf = ({ network, listen }: Config): PrivateNetworkInit['config'] => ({
+  ...network,
+  port: network.port ?? endpointOf(parseAddress(listen[0]!)).port,
+})
+
 export async function openNetwork({ node, config, live }: DaemonContext): Promise<PrivateNetwork | undefined> {
   const { directory, network, trust, log } = node
   const { group } = await live.expectedLabels()
   return openPrivateNetwork({
     self: network.self,
     dataDir: config.dataDir,
-    config: { ...config.network, port: config.network.port ?? endpointOf(parseAddress(config.listen[0]!)).port },
+    config: networkConfigOf(config),
     log,
     members: () => directory.members()?.members() ?? NOBODY,
     group: () => directory.members()?.record().group ?? group,

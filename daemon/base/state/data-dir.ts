@@ -125,7 +125,10 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
 }
 
 /** A read-only view of a data directory, for when the disk is not writable. Writes are silently dropped. */
-export type DataDirView = Pick<DataDir, 'path' | 'key' | 'acceptsReleases' | 'readFile' | 'writeDurably' | 'fleet'>
+export type DataDirView = Pick<
+  DataDir,
+  'path' | 'key' | 'acceptsReleases' | 'readFile' | 'writeDurably' | 'fleet' | 'revocations'
+>
 
 /** Reads a data directory without locking or writing it. Throws `corrupt` if the node key is missing or damaged. */
 export async function viewDataDir(dir: string): Promise<DataDirView> {
@@ -133,8 +136,9 @@ export async function viewDataDir(dir: string): Promise<DataDirView> {
   const root = join(path, 'state')
   const drop = async (): Promise<void> => undefined
   const files = { readFile: (name: string) => peekFile(root, name), writeDurably: drop }
-  const { fleet } = createStores({ ...files, remove: drop, names: async () => [] }, root)
-  return { path, key: await readKey(path), acceptsReleases: existsSync(join(path, ACCEPTS_RELEASES)), fleet, ...files }
+  const { fleet, revocations } = createStores({ ...files, remove: drop, names: async () => [] }, root)
+  const acceptsReleases = existsSync(join(path, ACCEPTS_RELEASES))
+  return { path, key: await readKey(path), acceptsReleases, fleet, revocations, ...files }
 }
 
 /** Refuses to run as root in a service user's directory, as that user would be unable to read root's new files. */

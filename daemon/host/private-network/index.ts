@@ -3,4 +3,4 @@
 // addresses.ts, topology.ts and rules.ts are pure; network.ts applies what they compute.
 export { type NetworkConfig, networkSchema } from './config.ts'
 export type { LocalView } from './local.ts'
-export { openPrivateNetwork, type PrivateNames, type PrivateNetwork } from './network.ts'
+export { openPrivateNetwork, type PrivateNames, type PrivateNetwork, type PrivateNetworkInit } from './network.ts'

@@ -50,6 +50,8 @@ export interface PrivateNetworkInit extends PeerSources {
   readonly dataDir: string
   readonly config: NetworkConfig & { readonly port: number }
   readonly log: Logger
+  /** Set if no member will be heard from. The kernel's rules may be newer than the stored peers, so they are kept. */
+  readonly isStandby?: boolean
   /** Puts the result of `record` into the member record. Throws if it does not fit. */
   announce(record: PrivateNetworkRecord | undefined): void
 }
@@ -327,7 +329,8 @@ class Network implements PrivateNetwork {
   private async keepsRules(): Promise<boolean> {
     if (this.keepsRulesUntil === undefined) return false
     const isChecked = this.view?.().apps.every(({ health }) => health !== 'unknown') === true
-    if (isChecked || performance.now() >= this.keepsRulesUntil || !(await hasTable())) this.keepsRulesUntil = undefined
+    const isInformed = this.init.isStandby !== true && (isChecked || performance.now() >= this.keepsRulesUntil)
+    if (isInformed || !(await hasTable())) this.keepsRulesUntil = undefined
     return this.keepsRulesUntil !== undefined
   }
 

@@ -10,6 +10,7 @@ import { answering, type Machine, NOBODY, SITE_NEEDS, Site, SOON, STOP_GUARD } f
 
 const CHECK = { interval: '1s', timeout: '5s' }
 const ECHO = { network: 'private', services: { echo: { port: 7 } }, checks: [{ tcp: 7, ...CHECK }] }
+const KILL_PROGRAMS = `pkill -KILL --ns $$ --nslist net -f '^busybox httpd'`
 const PATIENTLY = { ...SOON, timeout: 90_000 }
 
 describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { timeout: 240_000 }, () => {
@@ -62,9 +63,24 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     host.daemon.kill('SIGKILL')
     await host.daemon.exited()
     const engine = { b: 'podman rm --all --force --time=0', c: 'docker rm --force $(docker ps --quiet)' }[host.name]
-    host.sh(`${engine ?? `pkill -KILL --ns $$ --nslist net -f '^busybox httpd'`}
+    host.sh(`${engine ?? KILL_PROGRAMS}
       ${STOP_GUARD}
       ip link del fleetd-wg; nft delete table ip fleetd; ip route flush proto 194; ip address flush dev lo label lo:fleetd`)
+  }
+
+  /** Starts a stopped daemon on a read-only disk, which becomes writable again after `work`. */
+  async function inStandby(host: Machine, work: () => Promise<void>): Promise<void> {
+    const { dir } = host.daemon
+    host.sh(`mountpoint -q ${dir} || mount --bind ${dir} ${dir}; mount -o remount,bind,ro ${dir}`)
+    const ready = host.daemon.restart()
+    try {
+      await work()
+    } finally {
+      host.sh(`mount -o remount,bind,rw ${dir}`)
+      host.daemon = await ready
+    }
+    expect(host.daemon.log()).toContain('"event":"standby"')
+    await untilAllReachEachOther()
   }
 
   beforeAll(async () => {
@@ -116,6 +132,31 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     c.sh('iptables -D INPUT -p tcp --dport 7946 -j DROP; iptables -D OUTPUT -p tcp --dport 7946 -j DROP')
     a.daemon = await a.daemon.restart()
     await untilAllReachEachOther()
+  })
+
+  test('a host that boots with a read-only disk starts its private apps, and the others reach them', async () => {
+    const url = `http://${instanceOn(a)}`
+    await cutPower(a)
+    await inStandby(a, async () => {
+      await expect.poll(() => b.get(`${url}/`, ...NOBODY), SOON).toBe('on-a')
+      expect(await b.get(`${url}:81/`, ...NOBODY)).toBe('')
+    })
+  })
+
+  test('a daemon that restarts with a read-only disk does not go back to the peers that it stored last', async () => {
+    const url = `http://${instanceOn(a)}/`
+    a.daemon.kill('SIGKILL')
+    await a.daemon.exited()
+    writeFileSync(join(a.daemon.dir, 'network-peers.json'), '[]')
+    a.sh(KILL_PROGRAMS)
+    // Each round of repairs logs this, and the second is the first that could replace the rules.
+    const rounds = (): number =>
+      readFileSync(join(site.box.dir, 'a.log'), 'utf8').split("cannot save the private network's state").length
+    const before = rounds()
+    await inStandby(a, async () => {
+      await expect.poll(rounds, SOON).toBeGreaterThan(before + 2)
+      await expect.poll(() => b.get(url, ...NOBODY), SOON).toBe('on-a')
+    })
   })
 
   test('it follows a host whose address changes', async () => {
