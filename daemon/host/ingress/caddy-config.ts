@@ -123,7 +123,10 @@ function secureRoutes(given: CaddySettings): object[] {
     {
       match: [{ ...IS_DOMAIN, path_regexp: { name: 'path', pattern } }],
       handle: within({
-        match: [{ file: { root: `${given.directory}/${ROUTES}`, try_files: longestFirst } }],
+        // Each twice, since a route's file may be replaced after Caddy has listed it and before it has checked it.
+        match: [
+          { file: { root: `${given.directory}/${ROUTES}`, try_files: longestFirst.flatMap(each => [each, each]) } },
+        ],
         handle: within(proxied),
       }),
     },

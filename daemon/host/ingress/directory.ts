@@ -6,7 +6,7 @@
 //       root.crt                      the group's private authority
 //       certificates/NAME             a chain and its key
 //       routes/NAME/PATH/@SERVICE     an empty file
-import { chmod, chown, mkdir, readdir, rm, rmdir, stat } from 'node:fs/promises'
+import { chmod, chown, mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { FleetError, type settings } from '../../../protocol/index.ts'
 import { INGRESS, readIfThere, unlessMissing, writeDurably } from '../../base/state/index.ts'
@@ -89,7 +89,8 @@ export class IngressDirectory {
     if ((await readIfThere(path))?.toString() === content) return
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 })
     await mkdir(dirname(path), { recursive: true })
-    await writeDurably(path, content, 0o644)
+    // A route is an empty file, and Caddy would take its temporary file for a route too.
+    await (content === '' ? writeFile(path, '') : writeDurably(path, content, 0o644))
     // The daemon's umask may have closed them.
     await chmod(path, 0o644)
     for (let at = dirname(path); at !== dirname(this.path); at = dirname(at)) await chmod(at, 0o755)

@@ -1,5 +1,5 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, watch } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -44,6 +44,17 @@ describe("the ingress's directory", () => {
       'routes/a.test/@store',
     ])
     expect(statSync(join(dataDir, 'ingress')).mode & 0o777).toBe(0o700)
+  })
+
+  test('never has a temporary file where Caddy would take it for a route', async () => {
+    const { directory, update } = open()
+    await update(['a.test shop'], {})
+    const seen = new Set()
+    const watcher = watch(join(directory.path, 'routes/a.test'), (_event, file) => seen.add(file))
+    onTestFinished(() => watcher.close())
+    await update(['a.test store'], {})
+    await expect.poll(() => seen).toContain('@shop')
+    expect([...seen].filter(file => file.startsWith('@'))).toEqual(['@store', '@shop'])
   })
 
   test('keeps the routes of apps whose releases are not known', async () => {
