@@ -52,7 +52,7 @@ async function readClaims(file: string): Promise<Claims> {
 }
 
 class Guard implements PortGuard {
-  private readonly firewall = new Firewall()
+  private readonly firewall: Firewall
   private readonly inTurn = createSerialQueue()
   private readonly listening = new Listening()
   /** When each version of an owner became healthy. */
@@ -68,6 +68,7 @@ class Guard implements PortGuard {
     private claims: Claims,
     private readonly init: PortGuardInit,
   ) {
+    this.firewall = new Firewall(init.dataDir)
     this.stored = JSON.stringify(claims)
     this.schedule()
   }

@@ -11,10 +11,12 @@ const TABLE = 'inet fleetd'
  */
 const HIDDEN_LEVELS = 8
 
-export interface CgroupLayout {
+export interface AppLayout {
   /** Maps each restricted app to its cgroup's path below /sys/fs/cgroup. */
   readonly groups: ReadonlyMap<string, string>
   readonly isNamespace: boolean
+  /** The uids of the apps that have a user of their own. */
+  readonly users: ReadonlyMap<string, number>
 }
 
 function setOf(ranges: readonly PortRange[], protocol: string): string | undefined {
@@ -25,18 +27,19 @@ function setOf(ranges: readonly PortRange[], protocol: string): string | undefin
   return items.length === 0 ? undefined : `{ ${[...new Set(items)].sort().join(', ')} }`
 }
 
-function matchesOf(claims: Claims, app: string, protocol: string): string[] {
+function matchesOf(claims: Claims, app: string, protocol: string, end: 'd' | 's' = 'd'): string[] {
   const others = rivalsOf(claims, app, claims[app]?.mayTake).flatMap(owner => portsOf(claims, owner))
   const [own, taken] = [setOf(portsOf(claims, app), protocol), setOf(others, protocol)]
-  const resolver = `ip daddr ${RESOLVER_ADDRESS} ${protocol} dport 53`
+  const resolver = `ip ${end}addr ${RESOLVER_ADDRESS} ${protocol} ${end}port 53`
   if (taken === undefined) return [resolver]
-  return [resolver, `${protocol} dport ${taken}${own === undefined ? '' : ` ${protocol} dport != ${own}`}`]
+  return [resolver, `${protocol} ${end}port ${taken}${own === undefined ? '' : ` ${protocol} ${end}port != ${own}`}`]
 }
 
 /** Returns a script for `nft -f`, which replaces the table in one transaction. */
-export function rulesOf(claims: Claims, { groups, isNamespace }: CgroupLayout): string {
+export function rulesOf(claims: Claims, { groups, isNamespace, users }: AppLayout): string {
   if (groups.size === 0) return `table ${TABLE}\ndelete table ${TABLE}\n`
   const input = ['type filter hook input priority filter']
+  const output = ['type filter hook output priority filter', 'tcp flags & (syn | ack) != syn | ack accept']
   const chains = chain('refuse', ['reject with tcp reset', 'reject'])
   for (const [at, [app, group]] of [...groups].entries()) {
     const depth = group.split('/').length
@@ -47,11 +50,16 @@ export function rulesOf(claims: Claims, { groups, isNamespace }: CgroupLayout): 
         levels.map(level => `socket cgroupv2 level ${level} "${group}" jump refuse`),
       ),
     )
-    // Match every packet, not only the first: a SYN that reuses a connection in TIME_WAIT has no cgroup to match.
     for (const protocol of ['tcp', 'udp'])
       input.push(...matchesOf(claims, app, protocol).map(match => `${match} jump app${at}`))
+    // A handshake that reuses a connection in TIME_WAIT has no cgroup to match, but the answer to its SYN has a user.
+    // The reset ends that attempt, and the client's next SYN is refused above.
+    if (users.has(app))
+      output.push(
+        ...matchesOf(claims, app, 'tcp', 's').map(match => `${match} meta skuid ${users.get(app)} goto refuse`),
+      )
   }
-  const table = [`table ${TABLE} {`, ...chains, ...chain('input', input), '}']
+  const table = [`table ${TABLE} {`, ...chains, ...chain('input', input), ...chain('output', output), '}']
   return [`table ${TABLE}`, `flush table ${TABLE}`, ...table, ''].join('\n')
 }
 

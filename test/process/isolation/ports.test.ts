@@ -44,6 +44,10 @@ udp.connect(port, '127.0.0.1', () => udp.send('secret'))
 const clients = [...['127.0.0.1', '::1'].map(host => require('node:net').connect(port, host)), udp]
 Promise.all(clients.map(ask)).then(answers => process.stdout.write([...new Set(answers.map(String))].join(), process.exit))
 `
+const CLIENT_ON_ONE_PORT = `
+require('node:net').connect({ host: '127.0.0.1', port: process.argv[1], localPort: 20000 })
+  .on('error', ({ code }) => process.stdout.write(code)).pipe(process.stdout)
+`
 const REFUSED = 'ECONNREFUSED'
 
 const CGROUP2 = { name: 'a cgroup2 file system', isMet: () => controlGroups() !== undefined }
@@ -132,9 +136,12 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   })
 
   test('it gets no connection or datagram on the port of an app that is down, and is unhealthy', async () => {
+    // The second of these connections finds the first in TIME_WAIT, and not the socket that listens.
+    const answerOnOnePort = () => host.run('timeout', '20', process.execPath, '-e', CLIENT_ON_ONE_PORT, `${DB}`)
+    expect(answerOnOnePort()).toBe('db')
     takeDown('db', DB)
     await untilHolds('shop', DB)
-    expect(answerAt(DB)).toBe(REFUSED)
+    expect([answerAt(DB), answerOnOnePort()]).toEqual([REFUSED, REFUSED])
     await untilStatus('shop', `port ${DB}, which belongs to app db`)
     expect(existsSync(fileOf('shop', 'datagrams'))).toBe(false)
     expect(answerAt(SHOP)).toBe('shop')
