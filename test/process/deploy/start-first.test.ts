@@ -16,7 +16,7 @@ import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit } from './fleet.ts'
 
 const URL = 'https://shop.example.com/'
-const NEEDS = { program: [STATIC_BUSYBOX], podman: PODMAN_NEEDS, docker: DOCKER_NEEDS }
+const NEEDS = ['caddy', 'curl', 'socat', STATIC_BUSYBOX, ...ISOLATED_HOST_NEEDS, ...PODMAN_NEEDS, ...DOCKER_NEEDS]
 
 const SERVER = `
 trap 'echo "$VERSION stopped" >>"$FLEET_DATA/events"; kill $!; exit' TERM
@@ -27,9 +27,7 @@ sleep "$START_SECONDS" & wait $!
 /usr/bin/socat "TCP4-LISTEN:$PORT,reuseaddr,fork,backlog=511" 'EXEC:busybox httpd -i -h www,nofork' 2>/dev/null & wait $!`
 const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\r\\n"'
 
-describe.for(Object.entries(NEEDS))('start first: %s', { timeout: 300_000 }, ([kind, needs]) => {
-  if (lacks('caddy', 'curl', 'socat', ...ISOLATED_HOST_NEEDS, ...needs))
-    return void test.skip('cannot run on this machine')
+describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start first: %s', { timeout: 300_000 }, kind => {
   let box: Sandbox
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
