@@ -49,7 +49,7 @@ export {
 export { DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from './process/accounts.ts'
 export { AppGroup, CGROUPS } from './process/cgroups.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
-export { createOwnUsers, readOwnUsers } from './process/own-users.ts'
+export { createOwnUsers } from './process/own-users.ts'
 export { userOf } from './process/process-table.ts'
 export type { Isolation, PortLimits, ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'

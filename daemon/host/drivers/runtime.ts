@@ -69,7 +69,7 @@ export interface Isolation {
 /** Keeps the program of an app that has a deployer key off the ports of other apps. */
 export interface PortLimits {
   /** Call before a process of the app starts. Returns the cgroup to start it in, if any. Never rejects. */
-  confine(layer: string): Promise<string | undefined>
+  confine(layer: string, uid: number): Promise<string | undefined>
   /** Whether the port belongs to another owner than this app. */
   isClaimed(port: number, layer: string): boolean
   /** Looks at who listens on which port now. Never rejects. */

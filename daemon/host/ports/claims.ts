@@ -17,6 +17,8 @@ export const claimsSchema = z.record(
     ports: z.array(z.object({ range: rangeSchema, version: z.string() })),
     /** Set if a deployer can run code in the app: the other owners whose ports the app may take. */
     mayTake: z.array(z.string()).optional(),
+    /** The users that the owner was last seen to run as. */
+    uids: z.array(z.number().int()).default([]),
   }),
 )
 export type Claims = z.infer<typeof claimsSchema>
@@ -28,6 +30,8 @@ export interface Observation {
   /** Identifies the running release and its settings. Undefined if the app is not deployed here, which ends its claims. */
   readonly version: string | undefined
   readonly listening: readonly PortRange[]
+  /** The users of its listening sockets and of the last process that fleetd started for it. */
+  readonly uids: readonly number[]
   /** A container's ports, and FLEET_PORT. They were checked before the app started, so they are always claimed. */
   readonly published: readonly PortRange[]
   readonly declared: readonly PortRange[]
@@ -82,14 +86,15 @@ export function updateClaims(
     return [...published, ...allowed]
   })
 
-  const entries = seen.map(({ name, version, declared, isSettled, mayTake }, at): [string, Claims[string]] => {
+  const entries = seen.map(({ name, version, declared, isSettled, mayTake, uids }, at): [string, Claims[string]] => {
     const restriction = mayTake && { mayTake: [...mayTake] }
-    if (version === undefined) return [name, { ports: [], ...restriction }]
+    if (version === undefined) return [name, { ports: [], uids: [...uids], ...restriction }]
     const isWanted = (claim: Claim): boolean =>
       !isSettled || claim.version === version || overlaps(claim.range, [...declared, ...contested])
     const unused = claimsOf(claims, name).filter(({ range }) => !overlaps(range, [...inUse[at]!, ...takenOver]))
     const ports = [...inUse[at]!.map(range => ({ range, version })), ...unused.filter(isWanted)]
-    return [name, { ports: ports.slice(0, MAX_CLAIMS), ...restriction }]
+    const lastUids = uids.length > 0 ? [...new Set(uids)] : (claims[name]?.uids ?? [])
+    return [name, { ports: ports.slice(0, MAX_CLAIMS), uids: lastUids, ...restriction }]
   })
   return { claims: Object.fromEntries(entries), blocked }
 }

@@ -2,7 +2,7 @@ import { existsSync, statSync } from 'node:fs'
 import { arch, release } from 'node:os'
 import { join, relative } from 'node:path'
 import { runCommand } from '../../base/command.ts'
-import { AppGroup, CGROUPS, readOwnUsers } from '../drivers/index.ts'
+import { AppGroup, CGROUPS } from '../drivers/index.ts'
 import type { Claims } from './claims.ts'
 import { rulesOf } from './rules.ts'
 
@@ -15,8 +15,6 @@ export class Firewall {
   /** Why the rules are not in force, with the remedy. */
   problem: string | undefined
   private tried: { readonly key: string; readonly at: number } | undefined
-
-  constructor(private readonly dataDir: string) {}
 
   async apply(claims: Claims): Promise<void> {
     const apps = Object.keys(claims).filter(app => claims[app]!.mayTake !== undefined)
@@ -32,8 +30,7 @@ export class Firewall {
     if (paths.length === 0 && this.tried === undefined) return
     const groups = new Map(paths.map(({ app, path }) => [app, relative(CGROUPS, path)]))
     // Only the machine's root cgroup has no type.
-    const isNamespace = existsSync(join(CGROUPS, 'cgroup.type'))
-    const script = rulesOf(claims, { groups, isNamespace, users: await readOwnUsers(this.dataDir) })
+    const script = rulesOf(claims, { groups, isNamespace: existsSync(join(CGROUPS, 'cgroup.type')) })
     // A rule holds the inode number of its cgroup, so it does not match one that has been recreated.
     const [key, at] = [`${paths.map(({ path }) => statSync(path).ino)} ${script}`, performance.now()]
     if (key === this.tried?.key && at - this.tried.at < RELOAD_MS) return

@@ -52,11 +52,13 @@ async function readClaims(file: string): Promise<Claims> {
 }
 
 class Guard implements PortGuard {
-  private readonly firewall: Firewall
+  private readonly firewall = new Firewall()
   private readonly inTurn = createSerialQueue()
   private readonly listening = new Listening()
   /** When each version of an owner became healthy. */
   private healthySince = new Map<string, number>()
+  /** The user of each app's last process. */
+  private readonly startedAs = new Map<string, number>()
   private blocked = new Map<string, Conflict>()
   private owners: (() => Promise<PortOwner[]>) | undefined
   private readonly failing = new Set<string>()
@@ -68,7 +70,6 @@ class Guard implements PortGuard {
     private claims: Claims,
     private readonly init: PortGuardInit,
   ) {
-    this.firewall = new Firewall(init.dataDir)
     this.stored = JSON.stringify(claims)
     this.schedule()
   }
@@ -93,7 +94,8 @@ class Guard implements PortGuard {
 
   refresh = (): Promise<void> => this.update()
 
-  async confine(app: string): Promise<string | undefined> {
+  async confine(app: string, uid: number): Promise<string | undefined> {
+    this.startedAs.set(app, uid)
     if (this.claims[app]?.mayTake === undefined && this.init.isRestricted?.(app) !== true) return undefined
     const cgroup = await this.attempt("cannot create an app's cgroup", () => new AppGroup(app).create())
     await this.update()
@@ -158,6 +160,7 @@ class Guard implements PortGuard {
     this.healthySince = new Map(healthy.map(key => [key, this.healthySince.get(key) ?? now]))
     const seen = owners.map(owner => ({
       ...owner,
+      uids: owner.uids.concat(this.startedAs.get(owner.name) ?? []),
       isSettled: now - (this.healthySince.get(keyOf(owner)) ?? now) >= SETTLED_AFTER_MS,
     }))
     const { claims, blocked } = updateClaims(this.claims, seen)

@@ -7,7 +7,7 @@ import { overlaps, type PortRange, rangeOf, withoutEphemeral } from './ranges.ts
 /** Multicast DNS and SSDP, whose programs share one port. */
 const SHARED_UDP_PORTS = [5353, 1900]
 
-export interface PortOwner extends Omit<Observation, 'listening' | 'isSettled'> {
+export interface PortOwner extends Omit<Observation, 'listening' | 'uids' | 'isSettled'> {
   readonly isHealthy: boolean
   pids(): Promise<readonly number[]>
   /** True if fleetd does not start the owner's programs. It then owns whatever else listens on a declared port. */
@@ -17,35 +17,37 @@ export interface PortOwner extends Omit<Observation, 'listening' | 'isSettled'> 
 interface Socket {
   readonly range: PortRange
   readonly inode: string
+  readonly uid: number
 }
 
 export class Listening {
   private udpSeen = new Set<string>()
   /** The processes are searched again only if the sockets or the owners have changed. */
-  private last: { readonly key: string; readonly ports: Map<string, PortRange[]> } | undefined
+  private last: { readonly key: string; readonly held: Map<string, Socket[]> } | undefined
 
-  async observe(owners: readonly PortOwner[]): Promise<(PortOwner & Pick<Observation, 'listening'>)[]> {
+  async observe(owners: readonly PortOwner[]): Promise<(PortOwner & Pick<Observation, 'listening' | 'uids'>)[]> {
     const ephemeral = await ephemeralPorts()
     const declared = owners.flatMap(owner => owner.declared)
     const sockets = (await this.sockets(declared)).filter(
       ({ range }) => range.first < ephemeral.first || range.first > ephemeral.last || overlaps(range, declared),
     )
     const key = JSON.stringify([sockets.map(({ inode }) => inode), owners])
-    if (this.last?.key !== key) this.last = { key, ports: await attribute(sockets, owners) }
-    const { ports } = this.last
+    if (this.last?.key !== key) this.last = { key, held: await attribute(sockets, owners) }
+    const { held } = this.last
     return owners.map(owner => ({
       ...owner,
-      listening: ports.get(owner.name)!,
+      listening: held.get(owner.name)!.map(({ range }) => range),
+      uids: held.get(owner.name)!.map(({ uid }) => uid),
       published: owner.published.flatMap(range => withoutEphemeral(range, ephemeral)),
     }))
   }
 
   /** A UDP client's socket looks like a server's, so one on an undeclared port counts only from its second sighting. */
   private async sockets(declared: readonly PortRange[]): Promise<Socket[]> {
-    const tcp = (await tcpListeners()).map(({ port, inode }) => ({ range: rangeOf({ port, protocol: 'tcp' }), inode }))
+    const tcp = (await tcpListeners()).map(each => ({ ...each, range: rangeOf({ port: each.port, protocol: 'tcp' }) }))
     const udp = (await udpListeners())
       .filter(({ port }) => !SHARED_UDP_PORTS.includes(port))
-      .map(({ port, inode }) => ({ range: rangeOf({ port, protocol: 'udp' }), inode }))
+      .map(each => ({ ...each, range: rangeOf({ port: each.port, protocol: 'udp' }) }))
     const lasting = udp.filter(({ range, inode }) => this.udpSeen.has(inode) || overlaps(range, declared))
     this.udpSeen = new Set(udp.map(({ inode }) => inode))
     return [...tcp, ...lasting]
@@ -58,16 +60,16 @@ async function ephemeralPorts(): Promise<Omit<PortRange, 'protocol'>> {
   return { first, last }
 }
 
-async function attribute(sockets: readonly Socket[], owners: readonly PortOwner[]): Promise<Map<string, PortRange[]>> {
+async function attribute(sockets: readonly Socket[], owners: readonly PortOwner[]): Promise<Map<string, Socket[]>> {
   const held = new Map<string, Set<string>>()
   for (const { name, pids } of owners) held.set(name, new Set((await pids()).flatMap(socketsOf)))
-  const ports = new Map<string, Map<string, PortRange>>(owners.map(({ name }) => [name, new Map()]))
+  const ports = new Map<string, Map<string, Socket>>(owners.map(({ name }) => [name, new Map()]))
   for (const socket of sockets) {
     const { range, inode } = socket
     const owner = owners.find(({ name }) => held.get(name)!.has(inode)) ?? (await externalOwner(socket, owners))
-    if (owner !== undefined) ports.get(owner.name)!.set(`${range.protocol} ${range.first}`, range)
+    if (owner !== undefined) ports.get(owner.name)!.set(`${range.protocol} ${range.first}`, socket)
   }
-  return new Map([...ports].map(([name, ranges]) => [name, [...ranges.values()]]))
+  return new Map([...ports].map(([name, byPort]) => [name, [...byPort.values()]]))
 }
 
 /** Never credits an app's container or command to another owner, which would lock the app out of its own port. */

@@ -11,12 +11,10 @@ const TABLE = 'inet fleetd'
  */
 const HIDDEN_LEVELS = 8
 
-export interface AppLayout {
+export interface CgroupLayout {
   /** Maps each restricted app to its cgroup's path below /sys/fs/cgroup. */
   readonly groups: ReadonlyMap<string, string>
   readonly isNamespace: boolean
-  /** The uids of the apps that have a user of their own. */
-  readonly users: ReadonlyMap<string, number>
 }
 
 function setOf(ranges: readonly PortRange[], protocol: string): string | undefined {
@@ -27,8 +25,8 @@ function setOf(ranges: readonly PortRange[], protocol: string): string | undefin
   return items.length === 0 ? undefined : `{ ${[...new Set(items)].sort().join(', ')} }`
 }
 
-function matchesOf(claims: Claims, app: string, protocol: string, end: 'd' | 's' = 'd'): string[] {
-  const others = rivalsOf(claims, app, claims[app]?.mayTake).flatMap(owner => portsOf(claims, owner))
+function matchesOf(claims: Claims, app: string, rivals: readonly string[], protocol: string, end: 'd' | 's'): string[] {
+  const others = rivals.flatMap(owner => portsOf(claims, owner))
   const [own, taken] = [setOf(portsOf(claims, app), protocol), setOf(others, protocol)]
   const resolver = `ip ${end}addr ${RESOLVER_ADDRESS} ${protocol} ${end}port 53`
   if (taken === undefined) return [resolver]
@@ -36,7 +34,7 @@ function matchesOf(claims: Claims, app: string, protocol: string, end: 'd' | 's'
 }
 
 /** Returns a script for `nft -f`, which replaces the table in one transaction. */
-export function rulesOf(claims: Claims, { groups, isNamespace, users }: AppLayout): string {
+export function rulesOf(claims: Claims, { groups, isNamespace }: CgroupLayout): string {
   if (groups.size === 0) return `table ${TABLE}\ndelete table ${TABLE}\n`
   const input = ['type filter hook input priority filter']
   const output = ['type filter hook output priority filter', 'tcp flags & (syn | ack) != syn | ack accept']
@@ -50,14 +48,16 @@ export function rulesOf(claims: Claims, { groups, isNamespace, users }: AppLayou
         levels.map(level => `socket cgroupv2 level ${level} "${group}" jump refuse`),
       ),
     )
+    const { mayTake, uids = [] } = claims[app] ?? {}
+    const rivals = rivalsOf(claims, app, mayTake)
     for (const protocol of ['tcp', 'udp'])
-      input.push(...matchesOf(claims, app, protocol).map(match => `${match} jump app${at}`))
+      input.push(...matchesOf(claims, app, rivals, protocol, 'd').map(match => `${match} jump app${at}`))
     // A handshake that reuses a connection in TIME_WAIT has no cgroup to match, but the answer to its SYN has a user.
     // The reset ends that attempt, and the client's next SYN is refused above.
-    if (users.has(app))
-      output.push(
-        ...matchesOf(claims, app, 'tcp', 's').map(match => `${match} meta skuid ${users.get(app)} goto refuse`),
-      )
+    for (const uid of uids.filter(uid => uid !== 0)) {
+      const others = rivals.filter(owner => !claims[owner]!.uids.includes(uid))
+      output.push(...matchesOf(claims, app, others, 'tcp', 's').map(match => `${match} meta skuid ${uid} goto refuse`))
+    }
   }
   const table = [`table ${TABLE} {`, ...chains, ...chain('input', input), ...chain('output', output), '}']
   return [`table ${TABLE}`, `flush table ${TABLE}`, ...table, ''].join('\n')

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { stringify } from 'yaml'
@@ -54,6 +54,7 @@ const CGROUP2 = { name: 'a cgroup2 file system', isMet: () => controlGroups() !=
 
 describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the ports of other apps", () => {
   const slice = `fleetd-test-${process.pid}.slice`
+  const key = generateKeyPair()
   let world: World
   let host: Host
   let box: Sandbox
@@ -66,6 +67,8 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   const fileOf = (app: string, name: string): string => join(daemon.dir, 'data', app, name)
   /** Returns the distinct answers to TCP over IPv4, TCP over IPv6 and UDP. */
   const answerAt = (port: number): string => host.run('timeout', '20', process.execPath, '-e', CLIENT, `${port}`)
+  /** Each of these connections finds the one before in TIME_WAIT, and not the socket that listens. */
+  const answerOnOnePort = () => host.run('timeout', '20', process.execPath, '-e', CLIENT_ON_ONE_PORT, `${DB}`)
   const serve = (...ports: number[]): string => `${process.execPath} server.cjs ${ports.join(' ')}`
 
   function release(name: string, ports: number[], run: object = {}, more: object = {}): string[] {
@@ -116,7 +119,6 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
     const enter = `mount -t cgroup2 none /sys/fs/cgroup; echo $$ >/sys/fs/cgroup/${slice}/fleetd.service/cgroup.procs`
     const within = [...host.within, 'sh', '-ec', `${enter}; exec "$@"`, 'sh']
     daemon = await box.start({ name: 'n0', group: 'web', init: true, within, flags: ['--dns', `127.0.0.1:${DNS}`] })
-    const key = generateKeyPair()
     writeFileSync(keyFile(), formatKeyFile(key), { mode: 0o600 })
     await daemon.json('policy', 'edit', '--add-deployer', key.publicKey, '--apps', 'shop,cart', '--groups', 'web')
     expectExit(await daemon.ctl(...release('db', [DB])), 0)
@@ -136,8 +138,6 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
   })
 
   test('it gets no connection or datagram on the port of an app that is down, and is unhealthy', async () => {
-    // The second of these connections finds the first in TIME_WAIT, and not the socket that listens.
-    const answerOnOnePort = () => host.run('timeout', '20', process.execPath, '-e', CLIENT_ON_ONE_PORT, `${DB}`)
     expect(answerOnOnePort()).toBe('db')
     takeDown('db', DB)
     await untilHolds('shop', DB)
@@ -214,6 +214,22 @@ describe.skipIf(lacks(...NAMESPACES, CGROUP2))("a deployer's program and the por
     takeDown('shop', SHOP)
     await untilHolds('cart', SHOP)
     expect(answerAt(SHOP)).toBe('cart')
+  })
+
+  test('a user that the key may choose gets no connection either, and the owner may run as that user', async () => {
+    const grant = ['--apps', 'shop,cart', '--groups', 'web', '--users', 'www-data']
+    await daemon.json('policy', 'edit', '--add-deployer', key.publicKey, ...grant)
+    expectExit(await deployer(...release('cart', [SHOP, DB], { user: 'www-data' })), 0)
+    expect(answerOnOnePort()).toBe('db')
+    takeDown('db', DB)
+    await untilHolds('cart', DB)
+    expect(answerOnOnePort()).toBe(REFUSED)
+
+    expectExit(await deployer(...release('cart', [SHOP], { user: 'www-data' })), 0)
+    rmSync(fileOf('db', 'down'))
+    expectExit(await daemon.ctl(...release('db', [DB], { user: 'www-data', checks: [{ tcp: `127.0.0.1:${DB}` }] })), 0)
+    expect(answerAt(DB)).toBe('db')
+    expect(statSync(`/proc/${pidAt('db', `tcp${DB}`)}`).uid).toBe(statSync(`/proc/${pidAt('cart', `tcp${SHOP}`)}`).uid)
   })
 
   test("an undeployed app's port is free", async () => {

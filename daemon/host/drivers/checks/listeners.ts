@@ -10,6 +10,7 @@ export interface Listener {
   readonly address: string
   readonly port: number
   readonly inode: string
+  readonly uid: number
 }
 
 /** The state of a socket that accepts any peer. */
@@ -40,13 +41,13 @@ async function listenersOf(protocol: 'tcp' | 'udp', pid: number | 'self'): Promi
     const file = await open(`/proc/${pid}/net/${table}`).catch(() => undefined)
     try {
       for await (const line of file?.readLines({ autoClose: false }) ?? []) {
-        const [row, local = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/)
+        const [row, local = '', , state, , , , uid, , inode = ''] = line.trim().split(/\s+/)
         if (row === 'sl') continue
         // The kernel lists the TCP listeners before the connections.
         if (state !== LISTENING[protocol] && protocol === 'tcp') break
         if (state !== LISTENING[protocol]) continue
         const [address = '', port = ''] = local.split(':')
-        listeners.push({ address: addressOf(address), port: Number.parseInt(port, 16), inode })
+        listeners.push({ address: addressOf(address), port: Number.parseInt(port, 16), inode, uid: Number(uid) })
       }
     } finally {
       await file?.close()

@@ -59,12 +59,12 @@ export function createOwnUsers(dataDir: string, isTaken = isAccountId): OwnUsers
   return {
     dataOwners,
     async find(app) {
-      const recorded = await readOwnUsers(dataDir)
+      const recorded = await readRecord(file)
       return recorded.get(app) ?? unusedId(app, recorded)
     },
     claim: app =>
       inTurn(async () => {
-        const recorded = await readOwnUsers(dataDir)
+        const recorded = await readRecord(file)
         const known = recorded.get(app)
         if (known !== undefined) return known
         const id = await unusedId(app, recorded)
@@ -75,7 +75,7 @@ export function createOwnUsers(dataDir: string, isTaken = isAccountId): OwnUsers
 }
 
 /** A missing or damaged record counts as empty. The owners of the data directories then keep the apps apart. */
-export async function readOwnUsers(dataDir: string): Promise<Map<string, number>> {
-  const bytes = await readIfThere(join(dataDir, RECORD_FILE))
+async function readRecord(file: string): Promise<Map<string, number>> {
+  const bytes = await readIfThere(file)
   return new Map(Object.entries(recordSchema.safeParse(parseJson(String(bytes ?? '{}'))).data ?? {}))
 }

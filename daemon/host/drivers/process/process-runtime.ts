@@ -51,7 +51,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       isolated,
       account,
       noNewPrivileges: instance.fromRelease,
-      cgroup: account === undefined || account.uid === 0 ? undefined : await host.ports?.confine(layer),
+      cgroup: account === undefined || account.uid === 0 ? undefined : await host.ports?.confine(layer, account.uid),
       appDirectories: account === undefined ? [] : [instance.slot, data],
     }
   }

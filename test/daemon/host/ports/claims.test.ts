@@ -14,6 +14,7 @@ const use = (name: string, changes: Partial<Observation> = {}): Observation => (
   name,
   version: 'v1',
   listening: [],
+  uids: [],
   published: [],
   declared: [],
   isSettled: false,
@@ -26,6 +27,12 @@ const blog = (changes?: Partial<Observation>) => use('blog', { mayTake: ['blog']
 /** Applies the observations in order, and returns the last result. */
 const after = (...steps: Observation[][]) =>
   steps.reduce(({ claims }, uses) => updateClaims(claims, uses), updateClaims({} as Claims, []))
+
+test("an owner's users are kept while it is down, and replaced when it runs as others", () => {
+  const steps = [[db({ uids: [33, 33] })], [db()]]
+  expect(after(...steps).claims.db.uids).toEqual([33])
+  expect(after(...steps, [db({ uids: [50_001] })]).claims.db.uids).toEqual([50_001])
+})
 
 test.each([
   ['listens on', { listening: DB }],
