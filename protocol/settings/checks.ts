@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { splitHostPort } from '../input/address.ts'
 import { duration } from './durations.ts'
-import { commandLine, text } from './text.ts'
+import { command, text } from './text.ts'
 import { expand } from './variables.ts'
 
 const threshold = z.number().int().min(1).max(100)
@@ -48,8 +48,8 @@ export const checkFields = {
     .overwrite(text => text.replace(/^:?(?=(\d+|\$\{FLEET_PORT\})$)/, '127.0.0.1:'))
     .refine(isHostAndPort, 'expected HOST:PORT')
     .optional(),
-  /** A shell command, run in the slot. Passes on exit 0. */
-  exec: commandLine.optional(),
+  /** A command, run in the slot. Passes on exit 0. */
+  exec: command.optional(),
   /** The time from the end of one check to the start of the next. */
   interval: duration.default(1_000),
   timeout: duration.default(1_000),
@@ -62,7 +62,12 @@ export const checkFields = {
 const KINDS = ['http', 'tcp', 'exec'] as const
 
 const checkSchema = z
-  .strictObject({ name: z.string().min(1).max(64).optional(), ...checkFields })
+  .strictObject({
+    name: z.string().min(1).max(64).optional(),
+    ...checkFields,
+    /** How long after a start failures do not count, unless the check has passed. */
+    startPeriod: duration.optional(),
+  })
   .refine(
     check => KINDS.filter(kind => check[kind] !== undefined).length === 1,
     'a check must have exactly one of http, tcp and exec',

@@ -3,10 +3,20 @@ import { serviceName } from '../statements/member.ts'
 
 export const ADDRESS_VARIABLE = 'FLEET_PRIVATE_ADDRESS'
 
+export const MAX_ALIASES = 16
+
+const alias = z
+  .string()
+  .max(128)
+  .regex(/^\w[\w-]{0,62}(\.[\w-]{1,63})*$/, 'expected a name of letters, digits, "_", "." and "-"')
+  .refine(name => !/\.fleet$|^localhost$/i.test(name), 'localhost and the names below .fleet are reserved')
+
 export const networkFields = {
   network: z.enum(['host', 'private']).optional(),
   /** The deploy file's `stack`. Without one, an app is a stack of its own. */
   stack: serviceName.optional(),
+  /** More names for the app within its stack. */
+  aliases: z.array(alias).max(MAX_ALIASES).optional(),
 }
 
 /**

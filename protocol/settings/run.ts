@@ -2,16 +2,18 @@ import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { port, serviceName, serviceProtocol, weight } from '../statements/member.ts'
 import { checksSchema } from './checks.ts'
+import { completionFields } from './completion.ts'
 import { containerFields } from './container.ts'
+import { containerOptionFields, containerUser } from './container-options.ts'
 import { domainsFields } from './domains.ts'
 import { duration, longDuration } from './durations.ts'
 import { jobFields } from './jobs.ts'
 import { networkFields } from './network.ts'
 import { releaseOrder, releasePort } from './own-port.ts'
-import { resourcesSchema } from './resources.ts'
+import { containerResourcesSchema, resourcesSchema } from './resources.ts'
 import { stopSignal } from './signals.ts'
 import { parseTemplate } from './templates.ts'
-import { command, commandLine, relativePath, text, variableName, writablePath } from './text.ts'
+import { commandLine, EXPECTED_COMMAND, relativePath, text, variableName, writablePath } from './text.ts'
 
 /** Settings common to all drivers. Times are milliseconds after parsing. */
 export const layerFields = {
@@ -83,6 +85,17 @@ export const programFields = {
   resources: resourcesSchema.optional(),
 }
 
+/** Settings for a layer that runs in a container. */
+export const containerLayerFields = {
+  /** With `[]`, the entrypoint gets no arguments. */
+  command: z.union([z.array(text), commandLine], { error: EXPECTED_COMMAND }).optional(),
+  ...programFields,
+  user: containerUser.optional(),
+  resources: containerResourcesSchema.optional(),
+  ...containerFields,
+  ...containerOptionFields,
+}
+
 export const serviceFields = {
   port,
   protocol: serviceProtocol.default('tcp'),
@@ -101,10 +114,8 @@ const template = text.refine(value => parseTemplate(value) !== undefined, 'expec
 
 /** The `run` section of a release. Times are milliseconds after parsing. */
 export const runSchema = z.strictObject({
-  /** The command to run. Optional for a container, whose image has a default command. */
-  command: command.optional(),
-  ...programFields,
-  ...containerFields,
+  ...containerLayerFields,
+  ...completionFields,
   ...networkFields,
   ...domainsFields,
   /**

@@ -8,10 +8,10 @@ export const text = z.string().refine(noNul, 'expected text without NUL characte
 /** A command line for /bin/sh. */
 export const commandLine = text.min(1)
 
+export const EXPECTED_COMMAND = 'expected a command line, or a list of the program and its arguments'
+
 /** A command: either an argument list, which is executed directly, or a string, which /bin/sh runs. */
-export const command = z.union([z.array(text).min(1), commandLine], {
-  error: 'expected a command line, or a list of the program and its arguments',
-})
+export const command = z.union([z.array(text).min(1), commandLine], { error: EXPECTED_COMMAND })
 
 export const variableName = z.string().regex(/^[^=\0]+$/, 'expected the name of a variable')
 

@@ -273,6 +273,8 @@ export async function deployFileGroup(app?: string): Promise<string | undefined>
 
 const runnableSchema = (isContainer: boolean): z.ZodType =>
   z.custom<RunSettings & { secrets: string[] }>().superRefine((run, context) => {
+    for (const { path, message } of settings.runProblems(run, isContainer))
+      context.addIssue({ code: 'custom', path: ['run', ...path], message })
     if (isContainer) return
     const report = (key: string, message: string): void =>
       context.addIssue({ code: 'custom', path: ['run', key], message })

@@ -7,11 +7,7 @@ type Run = Pick<RunSettings, 'services' | 'ports' | 'checks' | 'env' | 'network'
   readonly secrets: readonly string[]
 }
 
-export interface RunProblem {
-  /** The key below `run`. */
-  readonly path: readonly PropertyKey[]
-  readonly message: string
-}
+export type RunProblem = settings.RunProblem
 
 const THIS_HOST = /^(127\.[\d.]+|localhost|\[?::1?\]?|0\.0\.0\.0|\$\{FLEET_ADDRESS\})$/i
 /** The port mappings that a host can move from one container to the other. */
@@ -68,7 +64,7 @@ export function sharedCheckProblems(run: Run): RunProblem[] {
   const fixed = checks.find(isOnThisHost)
   if (
     fixed === undefined ||
-    checks.some(({ http, tcp, exec }) => /FLEET_(PORT|PRIVATE_ADDRESS)/.test((http ?? tcp ?? exec)!))
+    checks.some(({ http, tcp, exec }) => /FLEET_(PORT|PRIVATE_ADDRESS)/.test(`${http ?? tcp ?? exec}`))
   )
     return []
   const own = run.network === 'private' ? '${FLEET_PRIVATE_ADDRESS}' : OWN_PORT

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { fields, settings } from '../../../protocol/index.ts'
 
 const { digest } = fields
-const { command, commandLine, containerFields, duration, layerFields, programFields, relativePath, text } = settings
+const { command, commandLine, duration, layerFields, programFields, relativePath, text } = settings
 
 /** Settings for the `process` driver, which runs and supervises the slot's program. */
 const processSchema = z.strictObject({ driver: z.literal('process'), command, ...programFields })
@@ -11,9 +11,7 @@ export type ProcessConfig = z.infer<typeof processSchema>
 /** Settings for the `container` driver, which runs and supervises the slot's image with the host's podman or docker. */
 const containerSchema = z.strictObject({
   driver: z.literal('container'),
-  command: command.optional(),
-  ...programFields,
-  ...containerFields,
+  ...settings.containerLayerFields,
 })
 export type ContainerConfig = z.infer<typeof containerSchema>
 

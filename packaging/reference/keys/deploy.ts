@@ -3,6 +3,7 @@ import { MAX_ENVIRONMENTS } from '../../../cli/apps/file/environments.ts'
 import { deployFileSchema, NEVER_DROPPED } from '../../../cli/apps/file/file.ts'
 import { LIMITS, settings } from '../../../protocol/index.ts'
 import { describeKeys } from './from-zod.ts'
+import { ALIASES, COMPLETION, CONTAINER_OPTIONS, CONTAINER_RESOURCES } from './options.ts'
 import { ROLLOUT } from './rollout.ts'
 import { CONTAINER, CONTAINER_COMMAND, PROGRAM, PROGRAM_COMMAND, SERVICE, SERVICE_PORT } from './run.ts'
 import type { Key, Notes } from './types.ts'
@@ -53,6 +54,10 @@ const RUN: Notes = {
   command: { text: `${PROGRAM_COMMAND} ${CONTAINER_COMMAND}`, default: "a container image's own; a program needs one" },
   ...PROGRAM,
   ...CONTAINER,
+  ...CONTAINER_OPTIONS,
+  ...COMPLETION,
+  resources: CONTAINER_RESOURCES,
+  aliases: ALIASES,
   user: {
     text: "`auto` for a user that no other app has, or `USER` or `USER:GROUP`, as names or numbers. Apps that share a user can read each other's data and secrets. A daemon that is not root runs every program as itself. For a container, this is a user inside it.",
     default: "`nobody`, or a container image's user",

@@ -1,4 +1,5 @@
 // Describes the drivers of a layer in fleetd.yaml, and their keys.
+import { CONTAINER_OPTIONS, CONTAINER_RESOURCES } from './options.ts'
 import { CONTAINER, CONTAINER_COMMAND, LAYER, PROGRAM, PROGRAM_COMMAND } from './run.ts'
 import type { Note, Notes } from './types.ts'
 
@@ -97,6 +98,8 @@ export const DRIVERS: Notes = {
       user: { text: '`USER` or `USER:GROUP` inside the container, as names or numbers.', default: "the image's" },
       ...PROGRAM,
       ...CONTAINER,
+      ...CONTAINER_OPTIONS,
+      resources: CONTAINER_RESOURCES,
     },
   ),
   service: driver('systemd runs the program. fleetd points a link at the new slot and restarts the unit.', SERVICE),

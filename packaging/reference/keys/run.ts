@@ -15,7 +15,7 @@ export const CHECK: Notes = {
     },
   },
   tcp: '`HOST:PORT`, or a port on 127.0.0.1. The check passes when a connection is accepted.',
-  exec: "A shell command, run in the slot or inside the container, as the program's user. The check passes on exit 0.",
+  exec: "A command line for `/bin/sh` or a list of arguments, run in the slot or inside the container, as the program's user. The check passes on exit 0.",
   interval:
     'The pause between two runs. A new program is checked more often until it first passes, so a long interval delays a deploy only if `successes` is above 1.',
   timeout: 'How long one run may take.',
@@ -31,6 +31,7 @@ const checks = (text: string): Note => ({
       default: 'its kind: `http`, then `http-2`',
     },
     ...CHECK,
+    startPeriod: 'How long after a start failures do not count, unless the check has passed.',
   },
 })
 

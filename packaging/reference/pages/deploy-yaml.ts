@@ -69,7 +69,8 @@ function runSections({ description, shape }: Key): string[] {
   const keys = keysIn(shape)
   const parts: Record<string, string[]> = {
     Containers: Object.keys(settings.containerFields),
-    'Network and services': ['network', 'services'],
+    'Container options': Object.keys(settings.containerOptionFields),
+    'Network and services': ['network', 'aliases', 'services'],
     Stopping: ['stopSignal', 'stopTimeout', 'killMode', 'hooks'],
     'Slots and drift': ['keep', 'drift', 'maxAge'],
   }

@@ -47,7 +47,7 @@ export async function probeCommand(
   execute?: typeof runCommand,
 ): Promise<string | undefined> {
   const result = await runHook({ ...shell, command: argv ?? exec!, timeout, signal }, execute)
-  return result.answer === 'ok' ? undefined : `${exec}: ${result.reason}`
+  return result.answer === 'ok' ? undefined : `${[exec].flat().join(' ')}: ${result.reason}`
 }
 
 /** Runs an HTTP check, which passes if a complete 2xx or 3xx response arrives in time. Redirects are not followed. */

@@ -2,25 +2,19 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pLimit from 'p-limit'
 import type { RunSettings } from '../../../../protocol/index.ts'
-import { resolverFlags } from '../../resolver/index.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ProgramInstance } from '../runtime.ts'
 import { type AppData, accessFor } from './access.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 import { containerEnvironment } from './environment.ts'
-import { healthcheckFlags } from './healthcheck.ts'
+import { programArguments, settingFlags } from './flags.ts'
 import type { VolumeHost } from './image-volumes.ts'
 import type { LayoutImage } from './layout.ts'
-import { countMemoryKills, limitFlags } from './limits.ts'
+import { countMemoryKills } from './limits.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
 import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
 
-/**
- * The flags for every container. The engine's logging is off, because fleetd keeps the output. MKNOD is dropped because
- * a device node that a container created in FLEET_DATA would also be usable on the host.
- */
-const FIXED_FLAGS = ['--pull=never', '--log-driver=none', '--cap-drop=MKNOD']
 const KILLED_EXIT_CODE = '137'
 
 /** An image in an engine's store. */
@@ -72,10 +66,7 @@ export class Container {
     })
   }
 
-  /**
-   * Prepares the host, and returns the engine's `run` command line. To prevent flag injection, a setting only ever
-   * becomes the value in `--flag=value`, or an argument after the image's name.
-   */
+  /** Prepares the host, and returns the engine's `run` command line. */
   async invocation(
     image: LoadedImage,
     instance: ProgramInstance,
@@ -97,7 +88,7 @@ export class Container {
     const kept = await imageVolumes(host, image.layout.volumes, mounts)
     const flags = [
       `--name=${this.name}`,
-      ...settingFlags(image, run),
+      ...settingFlags(image, instance),
       `--env-file=${this.envFile}`,
       ...environment.flags,
       ...access.flags,
@@ -106,13 +97,12 @@ export class Container {
         { data: realData, scratch: this.scratch, pins: this.pins },
         access,
       )),
-      ...resolverFlags(),
       ...moreFlags,
     ]
     this.memoryKillsBefore = countMemoryKills()
     // A daemon that has lost the run's record reads the port from the client's environment.
     const port = run.usesFleetPort && { FLEET_PORT: instance.env.FLEET_PORT! }
-    const program = programArguments(image.name, run.command)
+    const program = programArguments(image, run)
     return { command: [engine.name, 'run', ...flags, ...program], env: { ...environment.client, ...port } }
   }
 
@@ -139,30 +129,6 @@ export class Container {
     return this.pins.release()
   }
 }
-
-function settingFlags({ engine, layout }: LoadedImage, run: RunSettings): string[] {
-  const stopSignal = run.stopSignal ?? layout.stopSignal
-  return [
-    ...FIXED_FLAGS,
-    ...healthcheckFlags(engine, layout),
-    // Omit --rm if there is a memory limit, so that the exited container can be inspected for an OOM kill.
-    ...(run.resources?.memory === undefined ? ['--rm'] : []),
-    // Podman would copy the daemon's proxy settings, passwords included, into the container.
-    ...(engine.name === 'podman' ? ['--http-proxy=false'] : []),
-    ...(engine.slice === undefined ? [] : [`--cgroup-parent=${engine.slice}`]),
-    `--stop-timeout=${Math.ceil(run.stopTimeout / 1000)}`,
-    ...(stopSignal === '' ? [] : [`--stop-signal=${stopSignal}`]),
-    ...limitFlags(engine, run.resources),
-    ...(run.user === undefined ? [] : [`--user=${run.user}`]),
-  ]
-}
-
-/**
- * Builds the image and command arguments. A list replaces the image's CMD, as in Compose. A string is run by the shell
- * instead of ENTRYPOINT and CMD.
- */
-const programArguments = (image: string, command: RunSettings['command'] = []): string[] =>
-  typeof command === 'string' ? ['--entrypoint=/bin/sh', image, '-c', command] : [image, ...command]
 
 /** Writes a file only if its content differs, so that a full disk does not prevent a restart. */
 export async function writeIfChanged(path: string, content: string): Promise<void> {
