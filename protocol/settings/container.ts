@@ -59,7 +59,7 @@ export function volumeProblem(template: string): string | undefined {
   if (!/^[/\0]/.test(target) || /^[/.]*$/.test(target))
     return 'expected [SOURCE:]TARGET[:ro] with an absolute TARGET other than /, such as "data:/var/lib/app"'
   if ([source ?? '', target].some(path => path.split('/').includes('..'))) return 'expected paths without ".."'
-  if (source !== undefined && !/^(\.$|\.?\/|\0|[A-Za-z0-9][\w.\0-]*$)/.test(source))
+  if (source !== undefined && !/^(\.$|\.?\/|\0|[A-Za-z0-9][\w.\0-]*($|\/))/.test(source))
     return 'expected a volume name, a ./path below FLEET_DATA or an absolute path before the colon'
   if (options.includes('ro') && options.includes('rw')) return 'expected ro or rw, not both'
   return options.every(option => VOLUME_OPTIONS.includes(option))
@@ -92,13 +92,15 @@ const longVolume = z.strictObject({
   source: text.optional(),
   target: text,
   read_only: z.boolean().optional(),
+  nocopy: z.boolean().optional(),
 })
 
 function shortVolume(volume: string | z.infer<typeof longVolume>): string {
   if (typeof volume === 'string') return volume
-  const { type, source, target, read_only } = volume
+  const { type, source, target, read_only, nocopy } = volume
   const path = type === 'bind' && /^\w/.test(source ?? '') ? `./${source}` : source
-  return [path, target, read_only ? 'ro' : undefined].filter(part => part !== undefined).join(':')
+  const options = [...(read_only ? ['ro'] : []), ...(nocopy ? ['nocopy'] : [])].join(',')
+  return [path, target, options || undefined].filter(part => part !== undefined).join(':')
 }
 
 const checkedBy = (problemOf: (template: string) => string | undefined): z.ZodString =>
@@ -117,7 +119,7 @@ const portSchema = z
 
 const volumeSchema = z
   .union([text, longVolume], {
-    error: 'expected "SOURCE:TARGET", or the keys type (volume or bind), source, target and read_only',
+    error: 'expected "SOURCE:TARGET", or the keys type (volume or bind), source, target, read_only and nocopy',
   })
   .transform(shortVolume)
   .pipe(checkedBy(volumeProblem))

@@ -1,5 +1,7 @@
 // Rules that span several run settings. fleetctl reports them with their lines, and hosts refuse a release that breaks one.
+
 import { containerOptionFields } from './container-options.ts'
+import { fileFields } from './files.ts'
 import { containerLimitFields } from './resources.ts'
 import { programFields, type RunSettings } from './run.ts'
 
@@ -36,7 +38,7 @@ export const runProblems = (run: RunSettings, isContainer: boolean): RunProblem[
 
 function programProblems(run: RunSettings): RunProblem[] {
   const paths = [
-    ...keysSetIn(run, containerOptionFields).map(key => [key]),
+    ...keysSetIn(run, { ...containerOptionFields, ...fileFields }).map(key => [key]),
     ...keysSetIn(run.resources, containerLimitFields).map(key => ['resources', key]),
   ]
   return [

@@ -7,6 +7,7 @@ import { containerFields } from './container.ts'
 import { containerOptionFields, containerUser } from './container-options.ts'
 import { domainsFields } from './domains.ts'
 import { duration, longDuration } from './durations.ts'
+import { fileFields } from './files.ts'
 import { jobFields } from './jobs.ts'
 import { networkFields } from './network.ts'
 import { releaseOrder, releasePort } from './own-port.ts'
@@ -115,6 +116,7 @@ const template = text.refine(value => parseTemplate(value) !== undefined, 'expec
 /** The `run` section of a release. Times are milliseconds after parsing. */
 export const runSchema = z.strictObject({
   ...containerLayerFields,
+  ...fileFields,
   ...completionFields,
   ...networkFields,
   ...domainsFields,

@@ -45,7 +45,7 @@ export const deployFileSchema = z
     ...settings.jobFields,
     run: settings.runSchema
       .omit({ envTemplates: true, usesFleetPort: true, order: true, stack: true, preDeploy: true, jobs: true })
-      .extend({ secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
+      .extend({ files: settings.writtenFiles, secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
       .prefault({}),
     placement: placementSection.optional(),
     rollout: planFileSchema

@@ -7,7 +7,7 @@ interface Named {
   readonly stack?: string | undefined
 }
 
-type File = Named & { readonly run?: Pick<RunSettings, 'network'> | undefined }
+type File = Named & { readonly run?: Pick<RunSettings, 'network' | 'sharedVolumes'> | undefined }
 
 /** Two stacks may each have a `db`, so an app is named after its stack too. */
 export const fullName = ({ name, stack }: Named): string => (stack === undefined ? name : `${stack}-${name}`)
@@ -19,6 +19,10 @@ export function networkProblems(file: File): { path: PropertyKey[]; message: str
   if (file.stack !== undefined && fullName(file).length > LIMITS.name) {
     const message = `the app is called ${fullName(file)}, but may have at most ${LIMITS.name} characters; shorten name or stack`
     return [{ path: ['name'], message }]
+  }
+  if (file.run?.sharedVolumes?.length && (file.stack === undefined || networkOf(file) !== 'private')) {
+    const message = 'only the apps of a stack share volumes; set "stack", and leave "network" at private'
+    return [{ path: ['run', 'sharedVolumes'], message }]
   }
   const app = file.layer ?? fullName(file)
   if (networkOf(file) === 'private') {

@@ -2,6 +2,7 @@
 import { MAX_ENVIRONMENTS } from '../../../cli/apps/file/environments.ts'
 import { deployFileSchema, NEVER_DROPPED } from '../../../cli/apps/file/file.ts'
 import { LIMITS, settings } from '../../../protocol/index.ts'
+import { FILES } from './files.ts'
 import { describeKeys } from './from-zod.ts'
 import { ALIASES, COMPLETION, CONTAINER_OPTIONS, CONTAINER_RESOURCES } from './options.ts'
 import { ROLLOUT } from './rollout.ts'
@@ -54,6 +55,7 @@ const RUN: Notes = {
   command: { text: `${PROGRAM_COMMAND} ${CONTAINER_COMMAND}`, default: "a container image's own; a program needs one" },
   ...PROGRAM,
   ...CONTAINER,
+  ...FILES,
   ...CONTAINER_OPTIONS,
   ...COMPLETION,
   resources: CONTAINER_RESOURCES,

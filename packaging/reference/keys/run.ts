@@ -113,15 +113,19 @@ export const CONTAINER: Notes = {
     },
   },
   volumes: {
-    text: 'The volumes that a container mounts, each as `[SOURCE:]TARGET[:ro]`, such as `"db:/var/lib/db"`, or in the long form of Compose. Each host has its own, and a named volume starts empty.',
+    text: 'The volumes that a container mounts, each as `[SOURCE:]TARGET[:ro]`, such as `"db:/var/lib/db"`, or in the long form of Compose. Each host has its own. A new named volume is filled from the image.',
     keys: {
       type: 'With `bind`, a `source` such as `db` means `./db`.',
       source: {
-        text: "The name `db` is `FLEET_DATA/volumes/db` on the host, and `./db` is `FLEET_DATA/db`. An absolute path must exist, and a release needs `root` in the host's `releaseUsers` to mount it.",
+        text: "The name `db` is `FLEET_DATA/volumes/db` on the host, `db/main` is a directory in it, and `./db` is `FLEET_DATA/db`. An absolute path must exist, and a release needs `root` in the host's `releaseUsers` to mount it.",
         default: 'a volume that is deleted with the container',
       },
       target: 'The absolute path in the container.',
       read_only: { text: 'Mount the volume read-only.', default: '`false`' },
+      nocopy: {
+        text: 'Do not fill a new named volume from the image. The short form is `:nocopy`.',
+        default: '`false`',
+      },
     },
   },
   healthcheck: {

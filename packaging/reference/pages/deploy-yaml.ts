@@ -69,6 +69,7 @@ function runSections({ description, shape }: Key): string[] {
   const keys = keysIn(shape)
   const parts: Record<string, string[]> = {
     Containers: Object.keys(settings.containerFields),
+    Files: Object.keys(settings.fileFields),
     'Container options': Object.keys(settings.containerOptionFields),
     'Network and services': ['network', 'aliases', 'services'],
     Stopping: ['stopSignal', 'stopTimeout', 'killMode', 'hooks'],
