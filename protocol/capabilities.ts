@@ -1,5 +1,8 @@
 // What members can do. Only this file knows the names of the features that they announce.
 
+/** A ledger lists this in its `requires` while a stack deploy is unfinished. */
+export const STACKS_FEATURE = 'stacks'
+
 /** The features that this fleetd announces. fleetd 0.1 announces none. */
 export const FEATURES = [
   'releases',
@@ -17,6 +20,7 @@ export const FEATURES = [
   'supersede',
   'private-network',
   'domains',
+  STACKS_FEATURE,
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -65,6 +69,7 @@ const FEATURE_FOR = {
   takesRevocationsWithPolicy: 'supersede',
   joinsPrivateNetwork: 'private-network',
   servesDomains: 'domains',
+  deploysStacks: STACKS_FEATURE,
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>
@@ -129,6 +134,10 @@ export const capabilitiesOfVoters = <Id>(
   voters: readonly Id[],
   directory: { find(voter: Id): Announcer | undefined },
 ): GroupCapabilities<Id> => groupOf(voters, (voter, capability) => isKnownToLack(directory.find(voter), capability))
+
+/** Whether a member has all that a ledger `requires` of its voters. */
+export const hasFeatures = ({ features = [] }: Announcer, required: readonly string[]): boolean =>
+  required.every(name => features.includes(name))
 
 /** The names in a ledger's `requires` that this fleetd does not know. */
 export const unknownFeatures = (required: readonly string[]): string[] =>

@@ -92,6 +92,11 @@ function report({ directory, log, audit }: NodeContext, group: string, action: D
       const text = `${app} is now assigned to ${namesOf(to)}, instead of ${namesOf(from)}`
       return log.info({ group, app, event: 'reassigned' }, text)
     }
+    case 'stack-step': {
+      const { generation, move } = action
+      const text = move === 'begin' ? 'begins, since the apps that it depends on have started' : 'goes back, because another app of its stack deploy failed'
+      return log.info({ group, generation, event: `stack-${move}` }, `rollout generation ${generation} ${text}`)
+    }
     case 'finish': {
       const { app, job, node } = action
       const text = `the outcome of job ${job} of app ${app} is unknown: ${nameOf(node)} has not reported it`

@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { counter, digest, fastIfLong, label, nodeId, reason, time } from './fields.ts'
+import { stackPartSchema } from './stack.ts'
 import type { StatementKind } from './statement.ts'
 
 export const strategy = z.enum(['rolling', 'canary', 'waves', 'surge', 'at-once'])
@@ -198,6 +199,8 @@ export const planSchema = z
     defaultFailover: z.boolean().optional(),
     /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
     assignment: z.array(nodeId).max(LIMITS.replicas).optional(),
+    /** Only the voters act on this, so it is no critical field. */
+    stack: stackPartSchema.optional(),
     reason,
   })
   .refine(plan => new Set(plan.roster).size === plan.roster.length, "the plan's roster lists the same node twice")

@@ -9,9 +9,10 @@ import { recordData } from './record-data.ts'
 import { DutyScheduler, type Situation } from './scheduler.ts'
 import { skip } from './skip.ts'
 import { soak } from './soak.ts'
+import { stacks } from './stacks.ts'
 import { stall } from './stall.ts'
 
-export const GROUP_DUTIES: readonly Duty[] = [soak, stall, skip, reclaim, failover, recordData, lostRuns]
+export const GROUP_DUTIES: readonly Duty[] = [soak, stall, skip, reclaim, failover, recordData, lostRuns, stacks]
 /** A ledger that a host keeps alone has no other hosts to lose. */
 export const LOCAL_DUTIES: readonly Duty[] = [soak, stall]
 

@@ -85,6 +85,8 @@ const SINGLE_ROLLOUT: Format<SingleRolloutValue> = {
     isReadableBy: () => true,
   },
   apply(value, action, plans) {
+    if (action.type === 'start-stack' && action.convert !== undefined)
+      return applyToApps(convert(value, action.convert), action, plans)
     if (action.type !== 'start')
       return applyToSingleRollout(value, action, value.plan === null ? undefined : plans(value.plan)?.body)
     return action.convert === undefined

@@ -7,6 +7,7 @@ export { completed, endOf } from './apps/history.ts'
 export { placementAfter } from './apps/progress.ts'
 export { jobOf, preDeployOf } from './apps/runs.ts'
 export { soakBlockers } from './apps/soak.ts'
+export { awaitedApps, dependenciesOf, isUnfinished } from './apps/stack-state.ts'
 export { stalled } from './apps/stall.ts'
 export { settled } from './apps/target.ts'
 export { capabilitiesOfLedger } from './formats.ts'
@@ -78,6 +79,7 @@ export {
   type Permit,
   type PlanLookup,
   type Refusal,
+  type StackDeploy,
   UNHEALTHY,
   type UnavailableMember,
 } from './state/value.ts'

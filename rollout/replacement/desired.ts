@@ -13,6 +13,7 @@ import { settled } from '../ledger/apps/target.ts'
 import { isDenied } from '../ledger/rules/exclusions.ts'
 import { activePhase, hasFailed, isForward, isOver } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
+import { describeReason } from '../ledger/state/reasons.ts'
 import { rosterIndex } from '../ledger/state/roster.ts'
 import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/state/value.ts'
 import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
@@ -87,9 +88,9 @@ function reasonToStop({ app, node, host, current }: DesiredInput, active: Plan |
   // Check the whole history: a host that missed the end of an earlier failed rollout still runs that rollout's image.
   const wasStopped = ({ image, end }: HistoryEntry): boolean =>
     image === current &&
-    ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host'].includes((end ?? app).reason.code)
+    ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host', 'stack-failed'].includes((end ?? app).reason.code)
   if (app.stopped && (current === null || app.history.some(wasStopped)))
-    return { type: 'stop', cause: 'failed', reason: "the app's first release failed" }
+    return { type: 'stop', cause: 'failed', reason: app.reason.code === 'stack-failed' ? describeReason(app.reason) : "the app's first release failed" }
   if (isPlaced(app, node, host) || (active !== undefined && isNeededBy(active, app, node))) return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }
@@ -119,7 +120,7 @@ function duringRollout({ now, app, host, current, failing }: DesiredInput, plan:
     if (goesBack && previous !== null && previous !== current)
       return { type: 'move', kind: 'revert', image: previous, plan }
   } else if (isSelected && failing && current !== image && now <= notAfter) {
-    if (!hasFailed(app, plan.body) && !awaitsPreDeploy(app, plan.body))
+    if (!hasFailed(app, plan.body) && !awaitsPreDeploy(app, plan.body) && app.waitsFor === undefined)
       return { type: 'move', kind: 'replace', image, plan }
   }
   const follows = isSelected ? '; this node is not listed in its plan, and will update after the rollout finishes' : ''

@@ -4,7 +4,7 @@ import { awaitsPreDeploy } from '../ledger/apps/runs.ts'
 import { zoneIn } from '../ledger/rules/budget.ts'
 import { activePhase, isForward, stageEnd, stagesOf } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
-import { describePhase } from '../ledger/state/reasons.ts'
+import { describePhase, describeWait } from '../ledger/state/reasons.ts'
 import { rosterIdOf } from '../ledger/state/roster-id.ts'
 import type { AppState, PermitKind } from '../ledger/state/value.ts'
 import type { Consent } from './types.ts'
@@ -52,6 +52,8 @@ export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
   if (opens === null) return gate("the plan's maintenance window never opens")
   return { reason: `waiting for the maintenance window that opens on ${new Date(opens).toISOString()}`, opens }
 }
+
+export const stackGate = ({ waitsFor }: AppState): Gate | undefined => waitsFor && gate(describeWait(waitsFor))
 
 export const PRE_DEPLOY_GATE = gate('waiting for the pre-deploy command')
 

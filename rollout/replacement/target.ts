@@ -14,6 +14,7 @@ import {
   PRE_DEPLOY_GATE,
   preDeployGate,
   queuePosition,
+  stackGate,
   stageGate,
   windowGate,
 } from './gates.ts'
@@ -198,6 +199,7 @@ function forward(situation: InRollout, index: number): Move {
   if (current === body.image && staysAsIs) return { type: 'already', image: current }
   const preDeploy = preDeployGate(app, body)
   const blocked =
+    stackGate(app) ??
     stageGate(app, body, index, failing) ??
     windowGate(body, now) ??
     consentGate(situation, plan, preDeploy !== undefined && body.previous !== null) ??

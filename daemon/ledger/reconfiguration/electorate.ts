@@ -1,4 +1,4 @@
-import type { Millis, NodeId } from '../../../protocol/index.ts'
+import { hasFeatures, type Millis, type NodeId } from '../../../protocol/index.ts'
 import {
   capabilitiesOfLedger,
   type Electorate,
@@ -30,7 +30,8 @@ export function electorateOf(
   successor?: NodeId,
 ): Electorate {
   const { group, voters } = value
-  const all = directory.all().filter(capabilitiesOfLedger(value).isReadableBy)
+  const { isReadableBy } = capabilitiesOfLedger(value)
+  const all = directory.all().filter(member => isReadableBy(member) && hasFeatures(member, value.requires ?? []))
   const replaced = new Set(all.filter(directory.isSpare).map(member => member.replaces!.node))
   const steadySince = now() - MIN_ALIVE_MS
   const candidates = all.map(

@@ -81,7 +81,7 @@ const holdersOf = ({ permits }: AppState): Set<NodeId> => new Set(permits.map(({
 /** Returns the hosts that block an active or paused rollout. Undefined if any host can make progress. */
 export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   const { app, plan, members } = scope
-  if (isOver(app.phase) || app.local) return undefined
+  if (isOver(app.phase) || app.local || app.waitsFor !== undefined) return undefined
   if (activePhase(app) === 'soaking')
     return describe('the new image may have taken hosts down', soakBlockers(app, plan, members), app, members)
   if (app.permits.some(permit => isBusy(members, permit) || isDueBack(scope, permit))) return undefined

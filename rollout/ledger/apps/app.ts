@@ -3,6 +3,7 @@ import type { Millis } from '../../../protocol/index.ts'
 import { emptyBits } from '../state/bits.ts'
 import type { App, AppLedger, AppState, Permit, Reason } from '../state/state.ts'
 import { disrupts } from './budget.ts'
+import { awaitedApps } from './stack-state.ts'
 
 export const operatorReason = (detail: string): Reason => ({ code: 'operator', detail })
 
@@ -56,7 +57,9 @@ export function stateOf(ledger: AppLedger, layer: string): AppState {
     .filter(permit => permit.kind === 'drain' || disrupts(app, permit))
     .map(permit => seenBy(layer, permit))
   const isRemoved = listed === undefined && removed.length > 0 && removed.includes(fingerprintOf(layer))
-  return { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
+  const state = { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
+  const waitsFor = ledger.stacks && awaitedApps(ledger, app.generation)
+  return waitsFor === undefined ? state : { ...state, waitsFor }
 }
 
 /** Writes an app's state and denied images back to the ledger. Changes to permits and write-offs are not copied. */
@@ -68,6 +71,7 @@ export function withState(ledger: AppLedger, state: AppState): AppLedger {
     fenced: _f,
     isRemoved: _r,
     hasOwnBudget: _b,
+    waitsFor: _w,
     denied,
     overflow,
     ...app

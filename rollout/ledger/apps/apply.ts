@@ -21,6 +21,7 @@ import {
   type FormatAction,
   type LedgerAction,
   type PlanLookup,
+  plansStartedBy,
   type Refusal,
   UNHEALTHY,
 } from '../state/value.ts'
@@ -42,6 +43,8 @@ import {
 } from './progress.ts'
 import { encodedBytes } from './size.ts'
 import { isSoakStalled } from './soak.ts'
+import { stepOf } from './stack-state.ts'
+import { moveStep, reverted, settleStacks, startStack } from './stacks.ts'
 import { stalled } from './stall.ts'
 import { APPS_BYTES, start } from './start.ts'
 
@@ -51,7 +54,7 @@ import { APPS_BYTES, start } from './start.ts'
 /** The actions that apply to one rollout, identified by its generation. */
 type RolloutAction = Exclude<
   FormatAction,
-  { type: 'start' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'record-data' | 'claim' | 'finish' }
+  { type: 'start' | 'start-stack' | 'stack-step' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'record-data' | 'claim' | 'finish' }
 >
 
 /**
@@ -69,8 +72,9 @@ const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
 export function applyToApps(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
     return refuse('turn', 'a required rollout plan has not reached this node yet')
-  const result = transition(ledger, action, plans)
-  if (isRefusal(result)) return result
+  const moved = transition(ledger, action, plans)
+  if (isRefusal(moved)) return moved
+  const result = 'now' in action ? settleStacks(moved, action.now) : moved
   // Job actions do not count as progress, or a frequent job would hide that the group's rollouts have stalled.
   const progressAt = 'now' in action && !('job' in action) ? action.now : ledger.progressAt
   return refuseIfFull(result, action) ?? { ...result, version: ledger.version + 1, progressAt }
@@ -85,6 +89,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   const rollouts = ledger.apps.filter(({ plan }) => plan !== null)
   switch (action.type) {
     case 'start':
+    case 'start-stack':
     case 'assign':
     case 'record-data':
     case 'readmit':
@@ -110,7 +115,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
   }
 }
 
-const generationOf = (ledger: AppLedger, action: RolloutAction): number =>
+const generationOf = (ledger: AppLedger, action: RolloutAction | ActionOf<'stack-step'>): number =>
   ('generation' in action ? action.generation : 'meant' in action ? action.meant?.generation : undefined) ??
   ledger.generation
 
@@ -123,7 +128,11 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     )
   switch (action.type) {
     case 'start':
-      return start(ledger, action)
+      return action.plan.body.stack === undefined
+        ? start(ledger, action)
+        : refuse('conflict', `plan ${action.plan.body.generation} can start only with the rest of its stack deploy`)
+    case 'start-stack':
+      return startStack(ledger, action)
     case 'assign':
       return assign(ledger, action)
     case 'record-data':
@@ -170,14 +179,16 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       const [rollout] = rollouts
       if (rollout === undefined)
         return refuse('stale', `generation ${generationOf(ledger, action)} is not the newest rollout of any app`)
+      if (action.type === 'stack-step') return moveStep(ledger, action, rollout.plan!)
       const app = stateOf(ledger, rollout.layer)
-      const result = refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!)
+      const isInStack = stepOf(ledger, app.generation) !== undefined
+      const result = refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!, isInStack)
       return isRefusal(result) ? result : withState(ledger, withOrderUsed(result, action))
     }
   }
 }
 
-function step(before: AppState, action: RolloutAction, plan: Plan): AppState | Refusal {
+function step(before: AppState, action: RolloutAction, plan: Plan, isInStack: boolean): AppState | Refusal {
   const app = { ...before, progressAt: action.now }
   switch (action.type) {
     case 'already':
@@ -202,7 +213,10 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
     case 'abort':
       return abort(app, operatorReason(action.reason))
     case 'undo':
-      return undo(app, plan, operatorReason(action.reason))
+      // An app that a stack deploy adds has no image to go back to, but the deploy as a whole can be undone.
+      return isInStack && plan.previous === null && !app.stopped
+        ? reverted(app, plan, { code: 'stack-failed', detail: '' })
+        : undo(app, plan, operatorReason(action.reason))
     default:
       return action satisfies never
   }
@@ -239,11 +253,12 @@ function changeJob(
 
 function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
-  if (type !== 'grant' && type !== 'start' && type !== 'claim' && type !== 'record-data') return undefined
+  const plans = plansStartedBy(action)
+  if (type !== 'grant' && type !== 'claim' && type !== 'record-data' && plans.length === 0) return undefined
   const limit =
     type === 'grant' || (type === 'claim' && action.job === PRE_DEPLOY)
       ? MAX_BYTES_TO_GRANT
-      : type === 'start' && isUndeployment(action.plan.body.version)
+      : plans.length > 0 && plans.every(({ body }) => isUndeployment(body.version))
         ? MAX_BYTES_TO_UNDEPLOY
         : MAX_BYTES_TO_START
   const bytes = encodedBytes(after)

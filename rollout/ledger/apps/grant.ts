@@ -5,6 +5,7 @@ import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { hasFailed, isForward, isOver, limitReached } from '../rules/stages.ts'
 import { permitKindFor } from '../rules/turn.ts'
+import { describeWait } from '../state/reasons.ts'
 import { rosterIdOf } from '../state/roster-id.ts'
 import { coversHost } from '../state/state.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../state/value.ts'
@@ -153,6 +154,7 @@ function stepKind(app: AppState, request: Request, plan: Plan | undefined): Perm
   const kind = permitKindFor(app, plan, index, request.failing === true)
   if (kind !== 'replace') return kind
   if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))
+  if (app.waitsFor !== undefined) return refuse('turn', describeWait(app.waitsFor))
   if (isForward(app.phase) && awaitsPreDeploy(app, plan))
     return refuse('turn', 'waiting for the pre-deploy command to succeed')
   return request.now > plan.notAfter

@@ -3,6 +3,7 @@ import { isWrittenOff } from '../rules/exclusions.ts'
 import { WRITTEN_OFF } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
 import { activePhase, isForward } from '../rules/stages.ts'
+import { describeWait } from '../state/reasons.ts'
 import type { ActionOf, App, AppState, Job, JobRun, Refusal } from '../state/value.ts'
 import { advance, giveUpWithoutPause, notInRoster, unstalled, wrongPhase } from './progress.ts'
 import { openRunOf, runOf } from './runs.ts'
@@ -81,6 +82,7 @@ function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf
   if (plan?.preDeploy !== true || due !== app.generation)
     return refuse('stale', `rollout generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
+  if (app.waitsFor !== undefined) return refuse('turn', describeWait(app.waitsFor))
   if (now > plan.notAfter) return refuse('expired', `cannot start the pre-deploy command: plan ${due} has expired`)
   return plan.roster.includes(rosterId) ? undefined : notInRoster(plan)
 }

@@ -4,7 +4,7 @@ import { capabilitiesOfLedger } from '../formats.ts'
 import { apply } from '../reducer/apply.ts'
 import { isRefusal } from '../rules/refusal.ts'
 import { appState } from '../state/read.ts'
-import type { LedgerAction, LedgerValue, PlanLookup } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, type PlanLookup, plansStartedBy } from '../state/value.ts'
 import { actionsOf } from './batch.ts'
 import {
   type Ballot,
@@ -173,7 +173,8 @@ function localRejection(
   plans: PlanLookup,
   { planRejection, now }: VoterContext,
 ): string | undefined {
-  if (action.type === 'start') return planRejection(action.plan)
+  const started = plansStartedBy(action)
+  if (started.length > 0) return started.map(plan => planRejection(plan)).find(reason => reason !== undefined)
   const permit = action.type === 'grant' ? result.permits.at(-1) : undefined
   if (permit?.kind !== 'replace') return undefined
   const plan = plans((permit.app === undefined ? result : appState(result, permit.app)).plan!)!.body
@@ -189,7 +190,8 @@ function planOf(
   const id = request.value.plan
   if (id === null) return undefined
   const action = request.change?.action
-  if (action?.type === 'start' && action.plan.id === id) return action.plan
+  const started = action === undefined || action.type === 'batch' ? undefined : plansStartedBy(action).at(-1)
+  if (started?.id === id) return started
   if (request.plan?.id === id) return request.plan
   if (state.plan?.id === id) return state.plan
   return context.plan(id)

@@ -1,6 +1,6 @@
 import { preDeployOf } from '../apps/runs.ts'
 import { capabilitiesOfLedger } from '../formats.ts'
-import { appsOf } from '../state/read.ts'
+import { appsOf, asAppLedger } from '../state/read.ts'
 import type { LedgerValue } from '../state/value.ts'
 import { permitsByApp } from './batch.ts'
 
@@ -9,6 +9,7 @@ const stagesIn = (value: LedgerValue): string =>
   JSON.stringify([
     [value.epoch, value.successors, value.generation, value.fenced.length],
     appsOf(value).map(app => [app.phase, app.wave, app.assignment, preDeployOf(app)]),
+    asAppLedger(value).stacks?.map(({ steps }) => steps.map(({ state }) => state)),
   ])
 
 const SPACING_MS = { perPermit: 300, most: 8_000 }

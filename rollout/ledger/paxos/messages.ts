@@ -130,6 +130,13 @@ const actionSchema = z.discriminatedUnion('type', [
     supersedes: ordered('abort').optional(),
     now: time,
   }),
+  z.object({
+    type: z.literal('start-stack'),
+    plans: z.array(fields.bytes(LIMITS.plan)).min(1).max(LIMITS.apps),
+    convert: planSummaries.optional(),
+    now: time,
+  }),
+  z.object({ type: z.literal('stack-step'), generation: count, move: z.enum(['begin', 'revert']), now: time }),
   grantSchema,
   z.object({
     type: z.literal('release'),
@@ -224,10 +231,15 @@ export const decodeValue = (bytes: Uint8Array): LedgerValue => parse(valueSchema
 
 type OpenPlan = (plan: Uint8Array) => Statement<Plan>
 
-const packAction = (action: LedgerAction): object =>
-  action.type === 'start' ? { ...action, plan: action.plan.bytes } : action
-const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
-  action.type === 'start' ? ({ ...action, plan: open(action.plan) } as LedgerAction) : (action as LedgerAction)
+function packAction(action: LedgerAction): object {
+  if (action.type === 'start-stack') return { ...action, plans: action.plans.map(({ bytes }) => bytes) }
+  return action.type === 'start' ? { ...action, plan: action.plan.bytes } : action
+}
+
+function unpackAction(action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction {
+  if (action.type === 'start-stack') return { ...action, plans: action.plans.map(plan => open(plan)) } as LedgerAction
+  return action.type === 'start' ? ({ ...action, plan: open(action.plan) } as LedgerAction) : (action as LedgerAction)
+}
 
 /**
  * Picks the field of an `accept` request that carries the action. Actions unknown to fleetd 0.2 go in a separate field,

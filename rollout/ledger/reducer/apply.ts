@@ -1,9 +1,9 @@
-import { type Digest, ERA, type Plan, unknownFeatures } from '../../../protocol/index.ts'
+import { type Digest, ERA, type Plan, type Statement, unknownFeatures } from '../../../protocol/index.ts'
 import { capabilitiesOfLedger, formatOf } from '../formats.ts'
 import { isWrittenOff } from '../rules/exclusions.ts'
 import { readmit, refuseIfSuperseded } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
-import type { LedgerAction, LedgerValue, PlanLookup, Refusal } from '../state/value.ts'
+import { type LedgerAction, type LedgerValue, type PlanLookup, plansStartedBy, type Refusal } from '../state/value.ts'
 
 /**
  * The ledger's reducer, a pure and total function. A proposer runs it to compute the next value, and every voter runs
@@ -27,7 +27,7 @@ export function firstStep(value: LedgerValue, action: LedgerAction, plans: PlanL
 
 /** Returns the ids of the plans needed to apply an action, excluding a plan embedded in the action. */
 export function plansNeeded(value: LedgerValue, action: LedgerAction): Digest[] {
-  if (action.type === 'start') return []
+  if (plansStartedBy(action).length > 0) return []
   return formatOf(value)
     .plansFor(value, action)
     .filter(id => id !== null)
@@ -56,10 +56,11 @@ export function withRules(
     const cap = capabilitiesOfLedger(value).capsGroup ? rules?.cap(value.group) : undefined
     return cap === asked ? action : cap === undefined ? rest : { ...rest, cap }
   }
-  if (action.type !== 'start') return action
+  if (action.type !== 'start' && action.type !== 'start-stack') return action
   const { convert: _, ...rest } = action
   const convert = formatOf(value).conversion(value, plans)
-  return convert !== undefined && rules?.mayConvert(value, action.plan.body.layer) ? { ...rest, convert } : rest
+  const mayConvert = ({ body }: Statement<Plan>): boolean => rules?.mayConvert(value, body.layer) === true
+  return convert !== undefined && plansStartedBy(action).every(mayConvert) ? { ...rest, convert } : rest
 }
 
 function refuseInAnyFormat(value: LedgerValue, action: LedgerAction): Refusal | undefined {

@@ -35,6 +35,8 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
   switch (action.type) {
     case 'start':
       return action.supersedes && unordered(group, action.supersedes, asker)
+    case 'start-stack':
+      return undefined
     case 'release':
       return action.node === asker.node ? undefined : 'a member may release only its own permit'
     case 'finish':
@@ -48,6 +50,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
         : 'a member may not act as the replacement for a host that is still alive'
+    case 'stack-step':
     case 'soaked':
     case 'stall':
     case 'skip':

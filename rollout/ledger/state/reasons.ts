@@ -35,12 +35,19 @@ export function describeReason({ code, node, detail, result }: Reason, nameOf: N
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
     return 'too many hosts were lost during or after their update; the image may be deployed again, since the cause is unknown'
+  if (code === 'stack-failed') return detail === '' ? 'the deploy of its stack was undone' : `${detail} failed in the same deploy`
   if (code === 'no-host') return "none of the rollout's hosts became healthy with the new image"
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }
 
+const MAX_NAMED = 5
+
+export const describeWait = (apps: readonly string[]): string =>
+  `waiting for ${apps.slice(0, MAX_NAMED).join(', ')}${apps.length > MAX_NAMED ? ` and ${apps.length - MAX_NAMED} more` : ''}`
+
 /** Like `describeReason` for a current rollout, but adds details from its plan, such as the wave and the soak time. */
 export function describePhase(app: AppState, plan: Plan | undefined, nameOf: NameOf = UNNAMED): string {
+  if (app.waitsFor !== undefined && app.phase !== 'paused') return describeWait(app.waitsFor)
   const cause = causeOf(app, plan)
   const text = describeReason(cause, nameOf)
   if (plan === undefined) return text

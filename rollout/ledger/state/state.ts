@@ -1,4 +1,4 @@
-import type { Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../../protocol/index.ts'
+import type { Dependencies, StackPhase, StepState, Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../../protocol/index.ts'
 
 /**
  * What a permit is for.
@@ -116,9 +116,9 @@ export interface Progress {
 /** A rollout's progress, plus the permits, denied images and written-off nodes that affect it. */
 export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fenced' | 'overflow'>
 
-/** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. */
+/** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. With `stack-failed` it names the app that failed. */
 export interface Reason {
-  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host' | 'pre-deploy-failed'
+  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host' | 'pre-deploy-failed' | 'stack-failed'
   readonly node?: NodeId | undefined
   readonly detail: string
   /** How the pre-deploy command ended. */
@@ -284,6 +284,25 @@ export interface App extends Progress {
   readonly history: readonly HistoryEntry[]
 }
 
+/** One app's part in a stack deploy. */
+export interface StackStep {
+  readonly app: string
+  readonly state: StepState
+  readonly after: Dependencies
+  /** Once the step has begun, another's failure does not send it back. */
+  readonly keep?: true | undefined
+  /** The app has had a newer plan since, so the deploy leaves it alone. */
+  readonly isSuperseded?: true | undefined
+}
+
+/** Rollouts that started together. The generation of a step is `first` plus its position. */
+export interface StackDeploy {
+  readonly name: string
+  readonly first: number
+  readonly phase: StackPhase
+  readonly steps: readonly StackStep[]
+}
+
 /** A ledger that keeps its state per app. */
 export interface AppLedger extends Register {
   readonly format: 3
@@ -295,6 +314,8 @@ export interface AppLedger extends Register {
   readonly removed: readonly number[]
   /** The reason that the operator gave for the last recovery. */
   readonly recovery: string
+  /** The unfinished stack deploys, and a few that have ended. */
+  readonly stacks?: readonly StackDeploy[] | undefined
 }
 
 /**
@@ -303,6 +324,8 @@ export interface AppLedger extends Register {
  */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
+  /** Set while the rollout may not go forward, because its stack deploy waits for these apps. */
+  readonly waitsFor?: readonly string[] | undefined
   /**
    * Whether the app has its own budget. In a single-rollout ledger, all layers share the newest plan's budget.
    */

@@ -1,5 +1,8 @@
 import * as z from 'zod'
 import {
+  dependenciesSchema,
+  STACK_PHASES,
+  STEP_STATES,
   fields,
   LIMITS,
   type Millis,
@@ -13,6 +16,7 @@ import {
 import { MAX_DATA_HOSTS } from '../apps/data.ts'
 import { MAX_APP_HISTORY } from '../apps/history.ts'
 import { MAX_JOBS, MAX_RANGES, MAX_RUNS } from '../apps/jobs.ts'
+import { KEPT_DEPLOYS } from '../apps/stacks.ts'
 import { MAX_REMOVED } from '../apps/start.ts'
 import { MAX_TARGET_ENTRIES } from '../apps/target.ts'
 import { MAX_LISTED } from '../rules/exclusions.ts'
@@ -130,7 +134,7 @@ const target = z.looseObject({
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
   code: openEnum(
-    z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed']),
+    z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed', 'stack-failed']),
   ),
   node: node.optional(),
   detail: text,
@@ -194,12 +198,28 @@ export const appsSchema = z.object({
   readmitted,
 })
 
+const flag = z.literal(true).optional()
+const stackStep = z.looseObject({
+  app: label,
+  state: z.enum(STEP_STATES),
+  after: dependenciesSchema.loose(),
+  keep: flag,
+  isSuperseded: flag,
+})
+const stackDeploy = z
+  .looseObject({ name: label, first: count, phase: z.enum(STACK_PHASES), steps: z.array(stackStep).max(LIMITS.apps) })
+  .refine(
+    ({ steps }) => steps.every(({ after }, at) => [...after.healthy, ...after.started].every(other => other < at)),
+    'the ledger is inconsistent: a step of a stack deploy waits for a later one',
+  )
+const stacks = z.array(stackDeploy).max(LIMITS.apps + KEPT_DEPLOYS).optional()
+
 export const planSummaries = z
   .array(z.object({ terms, budget, previous: digest.nullable(), version, signedAt: time }))
   .max(MAX_HISTORY + MAX_OLDER)
 
 export const valueSchema: z.ZodType<LedgerValue> = z.discriminatedUnion('format', [
-  z.looseObject({ ...register, ...appsSchema.shape, format: z.literal(3), recovery: text }),
+  z.looseObject({ ...register, ...appsSchema.shape, format: z.literal(3), recovery: text, stacks }),
   z.looseObject({
     ...register,
     ...progress,

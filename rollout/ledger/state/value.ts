@@ -123,6 +123,15 @@ export type LedgerAction =
       readonly supersedes?: ({ readonly type: 'abort' } & OperatorCommand) | undefined
       readonly now: Millis
     }
+  /** All plans of a stack deploy begin, or none does. */
+  | {
+      readonly type: 'start-stack'
+      readonly plans: readonly Statement<Plan>[]
+      readonly convert?: readonly PlanSummary[] | undefined
+      readonly now: Millis
+    }
+  /** Proposed by voters to let a step of a stack deploy begin, or to send it back because another has failed. */
+  | { readonly type: 'stack-step'; readonly generation: number; readonly move: 'begin' | 'revert'; readonly now: Millis }
   | PermitRequest
   /**
    * The node is back in service. `ok`: the node runs the permit's target image. `rolledback`: the new image was not
@@ -217,6 +226,10 @@ export type LedgerAction =
 export type FormatAction = Exclude<LedgerAction, { type: 'reconfigure' | 'close-epoch' | 'readmit' }>
 
 export type ActionOf<Type extends LedgerAction['type']> = Extract<LedgerAction, { type: Type }>
+
+/** Returns the signed plans that an action starts. */
+export const plansStartedBy = (action: LedgerAction): readonly Statement<Plan>[] =>
+  action.type === 'start' ? [action.plan] : action.type === 'start-stack' ? action.plans : []
 
 /** Why an action does not apply. */
 export const REFUSALS = [
