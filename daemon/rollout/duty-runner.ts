@@ -94,7 +94,10 @@ function report({ directory, log, audit }: NodeContext, group: string, action: D
     }
     case 'stack-step': {
       const { generation, move } = action
-      const text = move === 'begin' ? 'begins, since the apps that it depends on have started' : 'goes back, because another app of its stack deploy failed'
+      const text =
+        move === 'begin'
+          ? 'begins, since the apps that it depends on have started'
+          : 'goes back, because another app of its stack deploy failed'
       return log.info({ group, generation, event: `stack-${move}` }, `rollout generation ${generation} ${text}`)
     }
     case 'finish': {

@@ -10,6 +10,7 @@ import { list } from './fields.ts'
 import {
   allowDataLossQuery,
   appQuerySchema,
+  assignmentQuery,
   blockedSchema,
   placementQuery,
   remedySchema,
@@ -184,6 +185,23 @@ const appSchema = z.object({
   domains: list(domainViewSchema).optional(),
   /** Set if the app serves its group's domains. */
   isIngress: z.literal(true).optional(),
+  stack: z
+    .object({
+      name: label,
+      /** The last completed rollout that gave the app another release. */
+      lastChange: z
+        .object({
+          generation: counter,
+          /** The first generation of the stack deploy that it was part of, or else its own. */
+          deploy: counter,
+          /** The generations that it waited for. */
+          after: z.object({ healthy: list(counter), started: list(counter) }),
+          /** The release before it. Null if the app was not deployed. */
+          previous: image.nullable(),
+        })
+        .optional(),
+    })
+    .optional(),
 })
 export type AppView = z.infer<typeof appSchema>
 
@@ -255,6 +273,7 @@ export const APP_ROUTES = {
     summary: 'List apps by group, with the target and the state of each host',
     query: z.strictObject({
       app: label.optional(),
+      stack: label.optional(),
       group: label.optional(),
       undeployed: z.enum(['true', 'false']).optional(),
     }),
@@ -285,6 +304,7 @@ export const APP_ROUTES = {
      */
     query: z.object({
       placement: placementQuery.optional(),
+      assignment: assignmentQuery,
       allowDataLoss: allowDataLossQuery,
       deployer: publicKey.optional(),
     }),

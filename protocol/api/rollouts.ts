@@ -135,7 +135,7 @@ export const rolloutStatusSchema = z.object({
   missingImage: missingImageSchema.optional(),
   /**
    * The machine-readable form of `reason`. `code` is `operator`, `soaking`, `stalled`, `no-host`, `hosts-lost`,
-   * `host-failed` or `pre-deploy-failed`. The last two also identify the host.
+   * `stack-failed`, `host-failed` or `pre-deploy-failed`. The last two also identify the host.
    */
   cause: z
     .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
@@ -170,6 +170,13 @@ export const placementQuery = z
     }
   })
   .pipe(placementSchema.nullable())
+
+/** The hosts that a stack's placement chose for an app's replicas, as node ids with commas between them. */
+export const assignmentQuery = z
+  .string()
+  .transform((text): unknown => text.split(','))
+  .pipe(z.array(nodeId).max(2 * LIMITS.replicas))
+  .optional()
 
 /** A group's generations, newest first. */
 export const historySchema = z.object({
@@ -301,6 +308,7 @@ export const draftQuerySchema = z.strictObject({
   coordination: coordination.default('group'),
   /** The requested placement. Defaults to the app's current placement. */
   placement: placementQuery.optional(),
+  assignment: assignmentQuery,
   allowDataLoss: allowDataLossQuery,
   /** Drafts the plan as if this generation, the layer's unfinished rollout, had been aborted. */
   supersedes: z

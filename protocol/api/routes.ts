@@ -20,6 +20,7 @@ import * as rollouts from './rollouts.ts'
 import { type Route, sized } from './route.ts'
 import { SECRET_ROUTES } from './secrets.ts'
 import * as services from './services.ts'
+import { STACK_ROUTES } from './stacks.ts'
 import { UPLOAD_ROUTES } from './uploads.ts'
 import { leftSchema, VOTER_ROUTES } from './voters.ts'
 
@@ -337,6 +338,7 @@ export const ROUTES = {
   ...JOB_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
+  ...STACK_ROUTES,
   ...UPLOAD_ROUTES,
   ...VOTER_ROUTES,
 } as const satisfies Record<string, Route>

@@ -38,7 +38,9 @@ export interface DutyView extends Fleet {
   readonly watchedMs: number
 }
 
-export type DutyAction = ActionOf<'soaked' | 'stall' | 'skip' | 'reclaim' | 'assign' | 'record-data' | 'finish' | 'stack-step'>
+export type DutyAction = ActionOf<
+  'soaked' | 'stall' | 'skip' | 'reclaim' | 'assign' | 'record-data' | 'finish' | 'stack-step'
+>
 
 export interface Due {
   readonly type: 'due'

@@ -21,3 +21,4 @@ export {
   type Requirements,
   type RequirementsLookup,
 } from './requirements.ts'
+export { areTogether, type VolumePartner, volumePartners } from './volumes.ts'

@@ -24,11 +24,14 @@ export interface Requirements {
   readonly memory: number
   /** Returns the ports that the release binds on a host with these tags. Absent if it binds none on any host. */
   readonly ports?: ((tags: ListedMember['tags']) => readonly PortClaim[]) | undefined
+  /** Names the volumes that other apps may mount too. The names are unique in a group. */
+  readonly volumes?: readonly string[] | undefined
 }
 
 export const NO_REQUIREMENTS: Requirements = { memory: 0 }
 
-export const needsAnything = ({ memory, ports }: Requirements): boolean => memory > 0 || ports !== undefined
+export const needsAnything = ({ memory, ports, volumes }: Requirements): boolean =>
+  memory > 0 || ports !== undefined || volumes !== undefined
 
 export interface RequirementsLookup {
   /** A release whose manifest is unknown needs nothing. */
@@ -41,6 +44,8 @@ export interface RequirementsView {
   labelsOf(member: ListedMember): HostLabels
   /** If absent, placement ignores memory and ports. */
   readonly requirements?: RequirementsLookup | undefined
+  /** By app, the releases that are being placed together and are not in the ledger yet. */
+  readonly pending?: ReadonlyMap<string, Requirements> | undefined
 }
 
 /** Whether an app's rollout in progress will install its image on this node. */
@@ -69,13 +74,15 @@ const activeImages = ({ phase, terms }: App): Digest[] => (isOver(phase) || term
  * new release, because the rollout may be undone.
  */
 export function reservedOn(
-  { requirements, labelsOf }: RequirementsView,
+  { requirements, labelsOf, pending }: RequirementsView,
   app: App,
   member: ListedMember,
 ): Requirements[] {
   if (requirements === undefined) return []
   const coming = activeImages(app).filter(() => isComing(requirements, app, member.id))
-  return [...settledImages(app, member, labelsOf(member)), ...coming].map(requirements.of)
+  const reserved = [...settledImages(app, member, labelsOf(member)), ...coming].map(requirements.of)
+  const next = app.undeployedFrom === null ? pending?.get(app.layer) : undefined
+  return next !== undefined && isPlaced(app, member.id, labelsOf(member)) ? [...reserved, next] : reserved
 }
 
 /** Returns the requirements of the releases that a new replica of an app may run. */

@@ -90,7 +90,11 @@ function reasonToStop({ app, node, host, current }: DesiredInput, active: Plan |
     image === current &&
     ['host-failed', 'hosts-lost', 'pre-deploy-failed', 'no-host', 'stack-failed'].includes((end ?? app).reason.code)
   if (app.stopped && (current === null || app.history.some(wasStopped)))
-    return { type: 'stop', cause: 'failed', reason: app.reason.code === 'stack-failed' ? describeReason(app.reason) : "the app's first release failed" }
+    return {
+      type: 'stop',
+      cause: 'failed',
+      reason: app.reason.code === 'stack-failed' ? describeReason(app.reason) : "the app's first release failed",
+    }
   if (isPlaced(app, node, host) || (active !== undefined && isNeededBy(active, app, node))) return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }

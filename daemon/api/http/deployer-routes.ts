@@ -65,6 +65,22 @@ const DEPLOYING: DeployerRoutes = {
   ),
 }
 
+const STACKS: DeployerRoutes = {
+  ...guarded('POST /v1/stacks/:group/placement', ({ scope }, { params: { group }, body }) => {
+    scope.demand({ group })
+    for (const { layer } of body.apps) scope.demand({ group, layer })
+  }),
+  ...guarded('POST /v1/stacks', async (delegation, { body }, signal) => {
+    for (const plan of body.plans) await assertSigner(delegation, PLAN, plan, signal)
+  }),
+  async 'GET /v1/stacks/:group'({ all, scope }, received, signal) {
+    const { group } = received.params
+    scope.demand({ group })
+    const { deploys } = await all['GET /v1/stacks/:group'](received, signal)
+    return { deploys: deploys.filter(({ steps }) => steps.every(({ app }) => scope.allows({ group, layer: app }))) }
+  },
+}
+
 const UPLOADS: DeployerRoutes = {
   // These routes need no check: an upload belongs to no app until it is committed, and only the uploader knows the
   // upload id.
@@ -158,4 +174,12 @@ const APPS: DeployerRoutes = {
 }
 
 /** The routes that a deployer key may call, within the limits of the key's grants. Any other route is refused. */
-export const DEPLOYER_ROUTES: DeployerRoutes = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }
+export const DEPLOYER_ROUTES: DeployerRoutes = {
+  ...FLEET,
+  ...IMAGES,
+  ...UPLOADS,
+  ...DEPLOYING,
+  ...STACKS,
+  ...ROLLOUTS,
+  ...APPS,
+}

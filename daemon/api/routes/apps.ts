@@ -22,6 +22,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { OWN_USER } from '../../host/drivers/index.ts'
 import { assertPerApp, ledgersAhead } from '../../ledger/index.ts'
 import {
+  type AppFilter,
   AS_ASKED,
   appStatuses,
   canBeAsked,
@@ -113,7 +114,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
   async function appsIn(
     group: string,
     listed: readonly MemberSnapshot[],
-    filter: { readonly app: string | undefined; readonly undeployed: boolean },
+    filter: AppFilter,
     signal: AbortSignal,
   ): Promise<AppView[] | undefined> {
     const read = await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
@@ -144,7 +145,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
     async 'GET /v1/apps'({ query }, signal) {
       const listed = present()
       const names = [...new Set(listed.map(({ group }) => group))].filter(name => name === (query.group ?? name)).sort()
-      const filter = { app: query.app, undeployed: query.undeployed === 'true' }
+      const filter = { app: query.app, stack: query.stack, undeployed: query.undeployed === 'true' }
       const found = await Promise.all(names.map(name => appsIn(name, listed, filter, signal)))
       return { apps: found.flatMap(apps => apps ?? []), unknown: names.filter((_, at) => found[at] === undefined) }
     },

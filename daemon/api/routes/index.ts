@@ -19,6 +19,7 @@ import { nodeHandlers } from './node.ts'
 import { policyHandlers } from './policy.ts'
 import { rolloutHandlers } from './rollouts.ts'
 import { secretHandlers } from './secrets.ts'
+import { stackHandlers } from './stacks.ts'
 import { uploadHandlers } from './uploads.ts'
 
 export { createDeployers } from './deployer-checks.ts'
@@ -39,6 +40,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...rolloutHandlers(deps),
   ...ledgerHandlers(deps),
   ...appHandlers(deps),
+  ...stackHandlers(deps),
   ...jobHandlers(deps),
   ...logHandlers(deps),
   ...secretHandlers(deps),

@@ -31,7 +31,9 @@ export function createPlans({ onAdded, onEvicted, isNeeded }: PlanHooks = {}): P
       const list = [...(byGroup.get(plan.body.group) ?? []), plan].sort((a, b) => b.body.generation - a.body.generation)
       // A stack deploy can have more plans than are kept, and they arrive before the ledger refers to them.
       const deploys = new Set(list.slice(0, KEPT_PER_GROUP).flatMap(({ body }) => body.stack?.first ?? []))
-      const old = list.slice(KEPT_PER_GROUP).filter(each => !deploys.has(each.body.stack?.first ?? 0) && !isNeeded?.(each))
+      const old = list
+        .slice(KEPT_PER_GROUP)
+        .filter(each => !deploys.has(each.body.stack?.first ?? 0) && !isNeeded?.(each))
       byGroup.set(
         plan.body.group,
         list.filter(each => !old.includes(each)),

@@ -35,6 +35,7 @@ import { memoryShortage, portShortage } from '../placement/shortages.ts'
 import { isOffline, releasesBehind } from './devices.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
+import { stackOf } from './stack-membership.ts'
 
 export interface GroupState extends ObservedGroup {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
@@ -45,10 +46,16 @@ export interface GroupState extends ObservedGroup {
   domainsOf?(app: string): Promise<Pick<AppView, 'domains' | 'isIngress'>>
 }
 
+export interface AppFilter {
+  readonly app: string | undefined
+  readonly stack?: string | undefined
+  readonly undeployed: boolean
+}
+
 /** Builds the status of each app in a group, comparing the ledger's desired state with what the members run. */
 export async function appStatuses(
   group: GroupState,
-  filter: { readonly app: string | undefined; readonly undeployed: boolean },
+  filter: AppFilter,
   peers: AppPeers,
   signal: AbortSignal,
 ): Promise<AppView[]> {
@@ -61,8 +68,10 @@ export async function appStatuses(
   ])
   // Include an app that was removed from the ledger, because hosts keep the app's data until a purge.
   if (filter.undeployed && filter.app !== undefined && appState(value, filter.app).isRemoved) names.add(filter.app)
-  const wanted = [...names].filter(name => name === (filter.app ?? name)).sort()
-  const apps = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))
+  const prefix = filter.stack === undefined ? '' : `${filter.stack}-`
+  const wanted = [...names].filter(name => name === (filter.app ?? name) && name.startsWith(prefix)).sort()
+  const found = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))
+  const apps = found.filter(({ stack }) => filter.stack === undefined || stack?.name === filter.stack)
   return apps.filter(app => filter.undeployed || app.hosts.length > 0 || isActive(app) || app.placement !== undefined)
 }
 
@@ -80,6 +89,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
   })
   const hasNeeds = manifest && needsAnything(requirementsOf(manifest.kind, manifest.release))
   const mayHaveDomains = !isOver(app.phase) || (manifest?.release?.run.domains ?? manifest?.release?.run.ingress)
+  const stack = stackOf(app, manifest, group.plan)
   const shortages = hasNeeds ? await shortagesOf(app, group) : {}
   return {
     app: name,
@@ -109,6 +119,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
     hosts,
     ...(app.placement === null ? {} : { placement: app.placement }),
     ...(app.assignment === null ? {} : { assigned: app.assignment.length }),
+    ...(stack && { stack }),
     ...dataViewOf(app, group),
     ...shortages,
     ...(mayHaveDomains ? await group.domainsOf?.(name) : {}),

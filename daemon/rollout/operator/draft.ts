@@ -48,6 +48,8 @@ export interface DraftScope {
   readonly image?: Digest
   /** The requested placement. Defaults to the app's current placement. */
   readonly placement?: Plan['placement']
+  /** The hosts that the placement of a whole stack chose for the replicas. */
+  readonly assignment?: readonly NodeId[] | undefined
   readonly allowDataLoss?: 'true' | undefined
   /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined

@@ -5,6 +5,7 @@ import {
   isDeployerPlan,
   isNodeVerb,
   type Millis,
+  type NodeId,
   type Order,
   openOrder,
   openPlan,
@@ -12,6 +13,7 @@ import {
   openStoredPlan,
   type Plan,
   type RolloutStatusView,
+  type StackDeployView,
   type Statement,
 } from '../../../protocol/index.ts'
 import {
@@ -22,6 +24,7 @@ import {
   type LedgerValue,
   needsAnything,
   newestRollout,
+  type PlacementView,
   type PlanRejection,
   type ProposerOutcome,
   rolloutsIn,
@@ -41,28 +44,38 @@ import { serveConfirmations } from '../layer/confirmation.ts'
 import { createLedgerObserver, type LedgerObserverInit } from '../observer.ts'
 import { draftPlacement, type PlacementDraft } from '../placement/draft.ts'
 import { hostsWithRestoredData } from '../placement/restored-data.ts'
+import { placeStack, type StackApp } from '../placement/stack.ts'
 import { asIfAborted, type Draft, type DraftScope, draftOf, selectedAmong } from './draft.ts'
 import { findManifest } from './lineage.ts'
 import { createRolloutReports, type RolloutReports, type RolloutReportsInit, readOrThrow } from './reports.ts'
+import { assertDeploysStacks, startStack } from './stacks.ts'
 import { repeatOf } from './status.ts'
 import { startPlan } from './submit.ts'
 
 /** A plan that arrives already expired gets an audit entry only if it was signed less than this long ago. */
 const RECENT_MS = 60 * 60_000
 
-type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'release' | 'allowDataLoss'>
+type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'assignment' | 'release' | 'allowDataLoss'>
 
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
 export interface Rollouts extends RolloutReports {
   draft(group: string, scope: DraftScope, signal: AbortSignal): Promise<Draft>
   /** Starts a signed plan. `abort` is a signed order to abort the rollout that the plan supersedes. */
   submit(plan: Uint8Array, signal: AbortSignal, abort?: Uint8Array): Promise<RolloutStatusView>
+  submitStack(plans: readonly Uint8Array[], signal: AbortSignal): Promise<StackDeployView>
   order(order: Uint8Array, signal: AbortSignal): Promise<RolloutStatusView>
   /**
    * Computes the hosts that an app would run on under this placement. Throws `refused` if the placement cannot be met,
    * or leaves data behind that the scope does not give up.
    */
   place(value: LedgerValue, scope: PlacementScope, signal: AbortSignal): Promise<PlacementDraft>
+  /** Like `place`, for releases that are deployed together. Returns the hosts of each one that has replicas. */
+  placeStack(
+    group: string,
+    apps: readonly StackApp[],
+    allowDataLoss: DraftScope['allowDataLoss'],
+    signal: AbortSignal,
+  ): Promise<Map<string, readonly NodeId[]>>
   /**
    * Stores a plan from a peer or from this node's disk. Throws if the plan has too few operator signatures. A plan that
    * fails validation is still stored, and the refusal is logged.
@@ -127,21 +140,46 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     throw refusalError(what, answer.refusal, isOver(status.phase) ? newestRollout(answer.value) : status)
   }
 
-  const place: Rollouts['place'] = async (value, { layer, placement, release, allowDataLoss }, signal) => {
-    const { requirements } = init
-    if (placement !== undefined && release !== undefined && needsAnything(release)) await requirements.load(value)
-    const all = members.all()
-    if (placement != null) assertPerApp('placement', value, all)
-    const now = node.now()
-    const view = { value, members: all, labelsOf, requirements, now, watchingSince: now, plans: plans.get }
-    const app = appState(value, layer, plans.get)
-    const first = await draftPlacement(view, app, placement, release)
+  const viewOf = (value: LedgerValue): PlacementView => {
+    const [{ requirements }, now] = [init, node.now()]
+    return { value, members: members.all(), labelsOf, requirements, now, watchingSince: now, plans: plans.get }
+  }
+
+  async function placeIn(view: PlacementView, scope: PlacementScope, signal: AbortSignal): Promise<PlacementDraft> {
+    const { layer, placement, assignment, release, allowDataLoss } = scope
+    const app = appState(view.value, layer, plans.get)
+    const first = await draftPlacement(view, app, placement, release, assignment)
     if (first.dataLoss === undefined) return first
-    const inGroup = all.filter(({ group }) => group === value.group)
+    const inGroup = members.all().filter(({ group }) => group === view.value.group)
     const restored = await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
-    const draft = await draftPlacement({ ...view, restored }, app, placement, release)
+    const draft = await draftPlacement({ ...view, restored }, app, placement, release, assignment)
     if (draft.dataLoss !== undefined && allowDataLoss === undefined) throw draft.dataLoss
     return draft
+  }
+
+  const place: Rollouts['place'] = async (value, scope, signal) => {
+    const { placement, release } = scope
+    if (placement !== undefined && release !== undefined && needsAnything(release)) await init.requirements.load(value)
+    if (placement != null) assertPerApp('placement', value, members.all())
+    return placeIn(viewOf(value), scope, signal)
+  }
+
+  /** Verifies a submitted plan, and runs `start` with it. Audits a refusal. */
+  async function withSubmitted<T>(bytes: Uint8Array, start: (plan: Statement<Plan>) => Promise<T> | T): Promise<T> {
+    await yieldIfBusy()
+    let plan: Statement<Plan> | undefined
+    try {
+      plan = openPlan(trust.demand(), bytes)
+      // Reject a future-dated plan. Hosts advance their trusted clock to the newest signed time, so such a plan would
+      // open maintenance windows and expire other plans early. Compare a deployer's plan with the wall clock, not the
+      // trusted clock. Otherwise a series of plans, each dated slightly ahead, could keep pushing the trusted clock
+      // forward.
+      assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
+      return await start(plan)
+    } catch (error) {
+      planRefused(note, bytes, plan, error)
+      throw error
+    }
   }
 
   serveConfirmations(network, members)
@@ -204,24 +242,25 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       })
     },
 
-    async submit(bytes, signal, abortBytes) {
-      await yieldIfBusy()
-      let plan: Statement<Plan> | undefined
-      try {
-        plan = openPlan(trust.demand(), bytes)
-        // Reject a future-dated plan. Hosts advance their trusted clock to the newest signed time, so such a plan would
-        // open maintenance windows and expire other plans early. Compare a deployer's plan with the wall clock, not the
-        // trusted clock. Otherwise a series of plans, each dated slightly ahead, could keep pushing the trusted clock
-        // forward.
-        assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
+    async placeStack(group, apps, allowDataLoss, signal) {
+      const value = await readOrThrow(ledger, group, signal)
+      assertDeploysStacks(node, value)
+      await init.requirements.load(value)
+      return placeStack(viewOf(value), apps, (view, app) => placeIn(view, { ...app, allowDataLoss }, signal))
+    },
+
+    submit: (bytes, signal, abortBytes) =>
+      withSubmitted(bytes, async plan => {
         const abort = abortBytes && openOrder(trust.demand(), abortBytes)
         const answer = await startPlan(node, init, { plan, abort }, signal)
         await nextTurn()
         return statusOrThrow(answer, `plan ${plan.body.generation} for group ${plan.body.group}`, plan.body.layer)
-      } catch (error) {
-        planRefused(note, bytes, plan, error)
-        throw error
-      }
+      }),
+
+    async submitStack([first, ...others], signal) {
+      const rest: Statement<Plan>[] = []
+      for (const bytes of others) rest.push(await withSubmitted(bytes, plan => plan))
+      return withSubmitted(first!, plan => startStack(node, init, [plan, ...rest], signal))
     },
 
     async order(bytes, signal) {

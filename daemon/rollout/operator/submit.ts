@@ -40,7 +40,12 @@ export async function startPlan(
   signal: AbortSignal,
 ): Promise<ProposerOutcome> {
   const { validator, plans, host } = ledger
-  const { group, generation, layer, image, version } = plan.body
+  const { group, generation, layer, image, version, stack } = plan.body
+  if (stack !== undefined)
+    throw new FleetError(
+      'bad-input',
+      `plan ${generation} can start only with the rest of the deploy of stack ${stack.name}`,
+    )
   // A plan with `coordination: local` can start on this host even if no voter answers.
   const value = await (validator.runsLocally(plan) && abort === undefined
     ? ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
@@ -112,7 +117,7 @@ function auditIfAborted({ audit }: NodeContext, order: Statement<Order>, app: Ap
   if ((past?.end ?? app).phase === 'aborted') orderAccepted(audit.note, order, 'aborted')
 }
 
-function rejectionError({ refused, reason }: PlanRejection, value: LedgerValue | null): FleetError {
+export function rejectionError({ refused, reason }: PlanRejection, value: LedgerValue | null): FleetError {
   if (value === null) return new FleetError('refused', reason, { detail: { refused } })
   const { generation, phase } = newestRollout(value)
   const conflict = refused === 'stale' || refused === 'replayed'

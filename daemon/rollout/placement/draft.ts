@@ -2,8 +2,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { FleetError, isReachable, LIMITS, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
 import {
   type App,
+  areTogether,
   assignReplicas,
   dataLossOf,
+  dataOf,
   isPlaced,
   isWrittenOff,
   type ListedMember,
@@ -15,6 +17,8 @@ import {
   type ReplicaHost,
   type Requirements,
   replicaHosts,
+  type VolumePartner,
+  volumePartners,
 } from '../../../rollout/index.ts'
 import { compileSelector } from '../apps/selector.ts'
 import { compileSelectors } from '../host-labels.ts'
@@ -37,13 +41,15 @@ export interface ReleaseNeeds extends Requirements {
 /**
  * Computes the hosts that a plan would run an app on. Throws `bad-input` for an invalid tag pattern, and `refused` for
  * a new placement that cannot be met. `asked` is the placement that a deploy or scale requests. If it is undefined, as
- * in a rollback, the app stays on its current hosts and neither memory nor ports are checked.
+ * in a rollback, the app stays on its current hosts and neither memory nor ports are checked. `chosen` are the
+ * only hosts that may get a replica.
  */
 export async function draftPlacement(
   view: PlacementView,
   stored: App,
   asked: Placement | null | undefined,
   release?: ReleaseNeeds,
+  chosen?: readonly NodeId[],
 ): Promise<PlacementDraft> {
   // Redeploy an undeployed app to its former hosts, which still have its data.
   const former = asked === null ? null : stored.undeployedFrom
@@ -52,13 +58,16 @@ export async function draftPlacement(
   if (wanted != null) await compileSelector(wanted.tags)
   await compileSelectors([wanted?.tags ?? [], app.placement?.tags ?? []])
   const need = asked === undefined ? NO_REQUIREMENTS : (release ?? NO_REQUIREMENTS)
-  const change = wanted === undefined ? {} : changeTo(view, app, wanted, need)
+  const partners = chosen === undefined ? volumePartners(view, app, need) : []
+  const change = wanted === undefined ? {} : changeTo(view, app, wanted, { need, partners, chosen })
   const after =
     change.placement === undefined ? app : { placement: change.placement, assignment: change.assignment ?? null }
   const hosts = view.members.filter(
     member => member.group === view.value.group && isPlaced(after, member.id, view.labelsOf(member)),
   )
   if (asked != null && hosts.length === 0) assertNotStranded(view, app, after.assignment ?? [])
+  // The partners of a stack's release may move too, so `placeStack` checks them when all have their hosts.
+  if (view.pending === undefined) assertBesidePartners(view, app.layer, after.assignment ?? [], partners)
   const isChecked = (member: ListedMember): boolean =>
     isReachable(member) && !isWrittenOff(view.value, member.id) && release?.selects(member.tags) === true
   if (needsAnything(need)) assertFits(view, app, need, hosts.filter(isChecked))
@@ -74,26 +83,65 @@ function assertFits(view: PlacementView, app: App, need: Requirements, members: 
   if (full.length > 0) throw memoryRefusal(view, app, need.memory, full)
 }
 
+/** Throws `refused` if an app would not run on the hosts of the apps that it shares a volume with. */
+export function assertBesidePartners(
+  { members }: PlacementView,
+  app: string,
+  hosts: readonly NodeId[],
+  partners: readonly VolumePartner[],
+): void {
+  const apart = partners.find(partner => !areTogether(hosts, partner.hosts))
+  if (apart === undefined) return
+  const names = (nodes: readonly NodeId[]): string =>
+    nodes.map(node => members.find(({ id }) => id === node)?.name ?? node).join(', ')
+  throw new FleetError(
+    'refused',
+    `${app} and ${apart.app} share a volume, but would run on different hosts (${names(hosts)}; ${names(apart.hosts)}); give them the same placement`,
+  )
+}
+
+/** What decides an app's hosts besides its placement. */
+interface Constraints {
+  readonly need: Requirements
+  readonly partners: readonly VolumePartner[]
+  readonly chosen: readonly NodeId[] | undefined
+}
+
+/** Returns the hosts to keep an app on if possible. One that has no data yet follows the volumes that it mounts. */
+function preferredHosts(
+  view: PlacementView,
+  app: App,
+  current: readonly NodeId[],
+  partners: readonly VolumePartner[],
+): readonly NodeId[] {
+  const theirs = [...new Set(partners.flatMap(({ hosts }) => hosts))]
+  const stays = theirs.length === 0 || dataOf(view, app).hosts.length > 0
+  if (stays) return current
+  return current.length > 0 && areTogether(current, theirs) ? [...new Set([...current, ...theirs])] : theirs
+}
+
 const fallsShort = ({ lacksMemory, lacksPort }: ReplicaHost): boolean => lacksMemory === true || lacksPort === true
 
 function changeTo(
   view: PlacementView,
   app: App,
   placement: Placement | null,
-  need: Requirements,
+  { need, partners, chosen }: Constraints,
 ): PlacementDraft['change'] {
   const isSame = isDeepStrictEqual(placement, app.placement)
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
   const { replicas, failover } = placement
   const perReplica = replicas === null ? NO_REQUIREMENTS : need
   // Exclude written-off hosts. A stateful replica moves off such a host only here, when an operator deploys or scales.
-  const hosts = replicaHosts(view, app, placement, perReplica).filter(({ node }) => !isWrittenOff(view.value, node))
+  const hosts = replicaHosts(view, app, placement, perReplica)
+    .filter(({ node }) => !isWrittenOff(view.value, node))
+    .map(host => (chosen?.includes(host.node) === false ? { ...host, matches: false } : host))
   const wanted = { replicas: replicas ?? 1, pinned: failover === null }
   // For an app's first assignment, start from the hosts that already run it, even if down, because they have its data.
   const current =
     app.assignment ??
     hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
-  const { assignment } = assignReplicas(wanted, current, hosts)
+  const { assignment } = assignReplicas(wanted, chosen ?? preferredHosts(view, app, current, partners), hosts)
   if (!isSame) assertEnoughMatch(view, placement, hosts)
   if (!isSame && assignment.length < wanted.replicas) {
     assertFits(

@@ -54,8 +54,23 @@ function portsOf(kind: Manifest['kind'], { run: { ports, env, checks } }: Releas
   return claims.length === 0 ? undefined : () => claims
 }
 
+/** Paths that exist on every host, so that two apps that mount one do not exchange files through it. */
+const SYSTEM_PATH = /^\/($|(etc|dev|proc|sys|run|usr|lib|var\/run)(\/|$))/
+
+/** Names a stack's shared volumes, and the paths of the host that serve as one. */
+function volumesOf({ run: { stack, sharedVolumes, volumes } }: Release): Requirements['volumes'] {
+  const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter(each => typeof each === 'string') : [])
+  const paths = texts(volumes)
+    .flatMap(volume => settings.splitVolume(volume).source ?? [])
+    .filter(source => source.startsWith('/') && !SYSTEM_PATH.test(source))
+  const names = [...texts(sharedVolumes), ...paths]
+  return typeof stack === 'string' && names.length > 0 ? names.map(name => `${stack} ${name}`) : undefined
+}
+
 export const requirementsOf = (kind: Manifest['kind'], release: Release | undefined): Requirements =>
-  release === undefined ? NO_REQUIREMENTS : { memory: memoryLimitOf(release), ports: portsOf(kind, release) }
+  release === undefined
+    ? NO_REQUIREMENTS
+    : { memory: memoryLimitOf(release), ports: portsOf(kind, release), volumes: volumesOf(release) }
 
 /** The requirements of the releases that a group runs, from their manifests. */
 export interface RequirementsCache extends RequirementsLookup {

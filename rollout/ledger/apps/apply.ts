@@ -54,7 +54,20 @@ import { APPS_BYTES, start } from './start.ts'
 /** The actions that apply to one rollout, identified by its generation. */
 type RolloutAction = Exclude<
   FormatAction,
-  { type: 'start' | 'start-stack' | 'stack-step' | 'grant' | 'release' | 'write-off' | 'reclaim' | 'assign' | 'record-data' | 'claim' | 'finish' }
+  {
+    type:
+      | 'start'
+      | 'start-stack'
+      | 'stack-step'
+      | 'grant'
+      | 'release'
+      | 'write-off'
+      | 'reclaim'
+      | 'assign'
+      | 'record-data'
+      | 'claim'
+      | 'finish'
+  }
 >
 
 /**
@@ -182,7 +195,8 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       if (action.type === 'stack-step') return moveStep(ledger, action, rollout.plan!)
       const app = stateOf(ledger, rollout.layer)
       const isInStack = stepOf(ledger, app.generation) !== undefined
-      const result = refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!, isInStack)
+      const result =
+        refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!, isInStack)
       return isRefusal(result) ? result : withState(ledger, withOrderUsed(result, action))
     }
   }

@@ -71,7 +71,9 @@ export function settleStacks(before: AppLedger, now: Millis): AppLedger {
     stepOf(before, generation)?.step.state === 'waiting' && stepOf({ stacks }, generation)?.step.state === 'running'
   // A voter that does not know stacks would grant permits out of order, so it must refuse the ledger meanwhile.
   const { requires: required = [], ...rest } = before
-  const requires = required.filter(name => name !== STACKS_FEATURE).concat(stacks.some(isUnfinished) ? STACKS_FEATURE : [])
+  const requires = required
+    .filter(name => name !== STACKS_FEATURE)
+    .concat(stacks.some(isUnfinished) ? STACKS_FEATURE : [])
   return {
     ...rest,
     ...(requires.length > 0 && { requires }),
@@ -117,7 +119,10 @@ export function moveStep(ledger: AppLedger, action: ActionOf<'stack-step'>, plan
   const app = { ...stateOf(ledger, step.app), progressAt: action.now }
   const moved = (state: StackStep['state'], to: AppState): AppLedger => {
     const steps = deploy.steps.map(each => (each === step ? { ...step, state } : each))
-    return { ...withState(ledger, to), stacks: ledger.stacks!.map(each => (each === deploy ? { ...each, steps } : each)) }
+    return {
+      ...withState(ledger, to),
+      stacks: ledger.stacks!.map(each => (each === deploy ? { ...each, steps } : each)),
+    }
   }
   if (action.move === 'begin')
     return waitsOnlyForStarted(ledger, deploy, step)

@@ -35,7 +35,8 @@ export function describeReason({ code, node, detail, result }: Reason, nameOf: N
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
     return 'too many hosts were lost during or after their update; the image may be deployed again, since the cause is unknown'
-  if (code === 'stack-failed') return detail === '' ? 'the deploy of its stack was undone' : `${detail} failed in the same deploy`
+  if (code === 'stack-failed')
+    return detail === '' ? 'the deploy of its stack was undone' : `${detail} failed in the same deploy`
   if (code === 'no-host') return "none of the rollout's hosts became healthy with the new image"
   return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
 }

@@ -1,4 +1,15 @@
-import type { Dependencies, StackPhase, StepState, Digest, Millis, NodeId, Placement, RolloutPhase, RunResult, Selector } from '../../../protocol/index.ts'
+import type {
+  Dependencies,
+  Digest,
+  Millis,
+  NodeId,
+  Placement,
+  RolloutPhase,
+  RunResult,
+  Selector,
+  StackPhase,
+  StepState,
+} from '../../../protocol/index.ts'
 
 /**
  * What a permit is for.
@@ -118,7 +129,15 @@ export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fen
 
 /** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. With `stack-failed` it names the app that failed. */
 export interface Reason {
-  readonly code: 'operator' | 'soaking' | 'stalled' | 'host-failed' | 'hosts-lost' | 'no-host' | 'pre-deploy-failed' | 'stack-failed'
+  readonly code:
+    | 'operator'
+    | 'soaking'
+    | 'stalled'
+    | 'host-failed'
+    | 'hosts-lost'
+    | 'no-host'
+    | 'pre-deploy-failed'
+    | 'stack-failed'
   readonly node?: NodeId | undefined
   readonly detail: string
   /** How the pre-deploy command ended. */

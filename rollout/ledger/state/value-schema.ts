@@ -1,8 +1,6 @@
 import * as z from 'zod'
 import {
   dependenciesSchema,
-  STACK_PHASES,
-  STEP_STATES,
   fields,
   LIMITS,
   type Millis,
@@ -10,6 +8,8 @@ import {
   PHASES,
   placementSchema,
   runResultSchema,
+  STACK_PHASES,
+  STEP_STATES,
   selectorSchema,
   settings,
 } from '../../../protocol/index.ts'
@@ -134,7 +134,16 @@ const target = z.looseObject({
 const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
 const reason = z.looseObject({
   code: openEnum(
-    z.enum(['operator', 'soaking', 'stalled', 'host-failed', 'hosts-lost', 'no-host', 'pre-deploy-failed', 'stack-failed']),
+    z.enum([
+      'operator',
+      'soaking',
+      'stalled',
+      'host-failed',
+      'hosts-lost',
+      'no-host',
+      'pre-deploy-failed',
+      'stack-failed',
+    ]),
   ),
   node: node.optional(),
   detail: text,
@@ -212,7 +221,10 @@ const stackDeploy = z
     ({ steps }) => steps.every(({ after }, at) => [...after.healthy, ...after.started].every(other => other < at)),
     'the ledger is inconsistent: a step of a stack deploy waits for a later one',
   )
-const stacks = z.array(stackDeploy).max(LIMITS.apps + KEPT_DEPLOYS).optional()
+const stacks = z
+  .array(stackDeploy)
+  .max(LIMITS.apps + KEPT_DEPLOYS)
+  .optional()
 
 export const planSummaries = z
   .array(z.object({ terms, budget, previous: digest.nullable(), version, signedAt: time }))

@@ -131,7 +131,12 @@ export type LedgerAction =
       readonly now: Millis
     }
   /** Proposed by voters to let a step of a stack deploy begin, or to send it back because another has failed. */
-  | { readonly type: 'stack-step'; readonly generation: number; readonly move: 'begin' | 'revert'; readonly now: Millis }
+  | {
+      readonly type: 'stack-step'
+      readonly generation: number
+      readonly move: 'begin' | 'revert'
+      readonly now: Millis
+    }
   | PermitRequest
   /**
    * The node is back in service. `ok`: the node runs the permit's target image. `rolledback`: the new image was not
