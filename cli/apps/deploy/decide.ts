@@ -81,7 +81,9 @@ function decideForApp(facts: Facts, options: DeployOptions): ChangeSet | Refusal
       release: { group, layer: release.layer, manifest, hosts, rolloutOptions },
       file: bundle,
     })
-  return withWarnings([...warnings, ...uncheckedWarnings(file, healthcheck)], { ...changes, operations })
+  // A stack deploy names all such apps in one warning.
+  const unchecked = options.stack === undefined ? uncheckedWarnings(file, healthcheck) : []
+  return withWarnings([...warnings, ...unchecked], { ...changes, operations })
 }
 
 const withWarnings = (warnings: readonly string[], changes: ChangeSet): ChangeSet => ({
@@ -142,7 +144,7 @@ function withoutRollout(facts: Facts, { rollout }: DeployOptions, progress: Excl
 }
 
 function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readiness: Readiness): ChangeSet {
-  const { group, release, manifest, placement, defaultFailover } = facts
+  const { group, release, manifest, placement, assignment, defaultFailover } = facts
   const { hosts } = readiness
   // With `coordination: local`, each device updates independently. Count offline devices too, because they may receive
   // the plan later in an exported bundle file.
@@ -158,6 +160,7 @@ function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readines
     hosts: isLocal ? undefined : rosterOf(hosts),
     superseded: facts.rights.signsAlone ? supersededBy(rolloutOptions, hosts, facts) : undefined,
     placement,
+    assignment,
     defaultFailover,
     onFailure: 'stop',
     options: makesItsOwnCopy(facts, hosts, rolloutOptions) ? { ...rolloutOptions, copy: false } : rolloutOptions,

@@ -4,7 +4,7 @@ import { FleetError, parseWindow, UNDEPLOY_VERSIONS } from '../../../protocol/in
 import type { Context } from '../../context.ts'
 import { warnOfIgnored } from '../../input/flag-warnings.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
-import type { Signer } from '../../trust/signer.ts'
+import { type Signer, signerOf } from '../../trust/signer.ts'
 import { type DeployFile, readDeployFile } from '../file/file.ts'
 import { throwWithRolloutKeys } from '../file/rollout-keys.ts'
 import { refreshSchema } from '../file/schema-file.ts'
@@ -16,7 +16,7 @@ import { groupFor } from './destination.ts'
 import { hasDomains, withDefaultOrder } from './domains.ts'
 import { execute } from './execute.ts'
 import type { DeployOptions, Facts } from './facts.ts'
-import { gatherAfterWaiting, gatherFacts, gatherRequest } from './gather.ts'
+import { gatherAfterWaiting, gatherFacts, gatherRequest, withReadiness } from './gather.ts'
 import { completeIngress } from './ingress.ts'
 import { warn } from './preflight.ts'
 
@@ -42,10 +42,12 @@ export async function deploy(context: Context, place: string | undefined, flags:
   const options = optionsOf(context, given, flags)
   const group = await groupFor(context, given, options.group)
   const file = await withImpliedSettings(context, given, { group, dryRun: options.dryRun === true })
-  const { request, signer } = await gatherRequest(context, file, group, options)
-  return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (measured, close) =>
-    apply(context, signer, await gatherFacts(context, request, { measured, close }, options), options),
-  )
+  const signer = options.dryRun ? undefined : await signerOf(context)
+  const request = await gatherRequest(context, file, { group, signer }, options)
+  return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (measured, close) => {
+    const facts = await gatherFacts(context, request, { measured, close }, options)
+    return apply(context, signer, await withReadiness(context, facts, options), options)
+  })
 }
 
 /** Deploys a file on another's behalf. It prints no JSON, which scripts would take for the other's. */

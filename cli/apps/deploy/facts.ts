@@ -21,6 +21,8 @@ import { type Namesake, versionConflict } from './versions.ts'
 export interface DeployOptions {
   readonly version?: string | undefined
   readonly group?: string | undefined
+  /** Set if the app is deployed together with the rest of this stack. */
+  readonly stack?: string | undefined
   readonly dryRun?: boolean
   /** The source of the ingress, if one has to be added. */
   readonly caddy?: string | undefined
@@ -36,6 +38,8 @@ export interface DeployRequest {
   readonly group: string
   readonly release: Release
   readonly placement: Plan['placement']
+  /** The hosts that the placement of the whole stack chose. */
+  readonly assignment?: readonly NodeId[] | undefined
   readonly defaultFailover: boolean | undefined
   readonly rights: KeyRights
   /** The apps of the group, if the deploy may have to add an ingress to them. */

@@ -5,7 +5,7 @@ import { missingBytes } from '../../images/build/index.ts'
 import { readRollout } from '../../rollouts/find.ts'
 import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { assertMayDeploy } from '../../trust/authority.ts'
-import { rightsOf, type Signer, signerOf } from '../../trust/signer.ts'
+import { rightsOf, type Signer } from '../../trust/signer.ts'
 import type { DeployFile } from '../file/file.ts'
 import type { Source } from '../file/source.ts'
 import { findApp } from '../group.ts'
@@ -23,18 +23,23 @@ import { digestOf, manifestOf, releaseManifest } from './release.ts'
 import { releaseOf } from './secret-versions.ts'
 import { namesakesOf } from './versions.ts'
 
+export interface RequestScope {
+  readonly group: string
+  /** A dry run does not unlock the key, and so has no signer. */
+  readonly signer: Signer | undefined
+}
+
 /**
  * Resolves the deploy file against the fleet. Throws if the deploy cannot work whatever its source holds, so that
- * nothing is built or uploaded in vain. A dry run does not unlock the key, and so has no signer.
+ * nothing is built or uploaded in vain.
  */
 export async function gatherRequest(
   context: Context,
   file: DeployFile,
-  group: string,
+  { group, signer }: RequestScope,
   options: DeployOptions,
-): Promise<{ request: DeployRequest; signer: Signer | undefined }> {
+): Promise<DeployRequest> {
   const { name, layer } = file
-  const signer = options.dryRun ? undefined : await signerOf(context)
   if (signer !== undefined) {
     const use = { app: name, layer, group, secrets: file.run.secrets }
     assertMayDeploy(signer.authority, signer.key.publicKey, use, context.keyFile)
@@ -51,9 +56,10 @@ export async function gatherRequest(
   // An undeployed app's data counts too.
   const stored = defaultFailover ? await findApp(context, layer, group, true) : undefined
   const placement = await placementToSend(context, file.placement ? placementOf(file.placement, release, stored) : null)
-  return { request: { file, group, release, placement, defaultFailover, rights, neighbours }, signer }
+  return { file, group, release, placement, defaultFailover, rights, neighbours }
 }
 
+/** Reads all facts but `readiness`. */
 export async function gatherFacts(
   context: Context,
   request: DeployRequest,
@@ -63,7 +69,7 @@ export async function gatherFacts(
   const { file, group, release } = request
   const app = await findApp(context, release.layer, group)
   const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
-  const built = manifestFor(request, source, options.version, running)
+  const built = manifestFor(request, source, options, running)
   const { stack } = release.run
   const plainName = app === undefined && typeof stack === 'string' && settings.nameInStack(release.layer, stack)
   const [unstacked, namesakes, rollout, misplaced, services, daemon] = await Promise.all([
@@ -77,7 +83,7 @@ export async function gatherFacts(
   ])
   const { manifest = built, measured = source.measured } =
     (await deployedEarlier(context, file, built, namesakes)) ?? {}
-  const facts: Facts = {
+  return {
     ...request,
     now: Date.now(),
     daemon: daemon.id,
@@ -92,7 +98,6 @@ export async function gatherFacts(
     services,
     hasWaited: false,
   }
-  return withReadiness(context, facts, options)
 }
 
 /** Updates the facts after the deploy has waited for a rollout of the same release. */
@@ -103,12 +108,16 @@ export async function gatherAfterWaiting(context: Context, facts: Facts, options
 }
 
 /** Asks the hosts only if the decision depends on them, because an offline host makes the answer slow. */
-async function withReadiness(context: Context, facts: Facts, options: DeployOptions): Promise<Facts> {
+export async function withReadiness(context: Context, facts: Facts, options: DeployOptions): Promise<Facts> {
   if (!needsReadiness(facts, options)) return facts
-  const { file, group, release, placement, rights, manifest, source } = facts
+  const { file, group, release, placement, assignment, rights, manifest, source } = facts
   const { allowDataLoss } = options.rollout
   const [hosts, healthcheck, uploadBytes] = await Promise.all([
-    askHosts(context, { group, layer: release.layer, placement, allowDataLoss, deployer: rights.deployer }, manifest),
+    askHosts(
+      context,
+      { group, layer: release.layer, placement, assignment, allowDataLoss, deployer: rights.deployer },
+      manifest,
+    ),
     healthcheckOf(file, source.measured),
     // The upload finds this out by itself.
     options.dryRun ? missingBytes(context, source.measured) : undefined,
@@ -116,16 +125,21 @@ async function withReadiness(context: Context, facts: Facts, options: DeployOpti
   return { ...facts, readiness: { hosts, healthcheck, uploadBytes } }
 }
 
-/** If nothing changed and no version was given, returns the running manifest, so that its version name is kept. */
+/**
+ * If nothing changed, returns the running manifest, so that its version name is kept. A given version overrides that,
+ * except in a stack deploy, where it names only what has changed.
+ */
 function manifestFor(
   { file, release }: DeployRequest,
   { measured }: Source,
-  version: string | undefined,
+  { version, stack }: DeployOptions,
   running: Manifest | undefined,
 ): Manifest {
   const named = (as: string | undefined): Manifest => releaseManifest(file.name, as, measured.fields, release)
   const isSame =
-    version === undefined && running !== undefined && digestOf(named(running.version)) === digestOf(running)
+    (version === undefined || stack !== undefined) &&
+    running !== undefined &&
+    digestOf(named(running.version)) === digestOf(running)
   return isSame ? running : named(version)
 }
 

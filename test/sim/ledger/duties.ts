@@ -28,6 +28,7 @@ const REPORTED: Record<DutyAction['type'], EventKind> = {
   assign: 'reassigned',
   'record-data': 'data-recorded',
   finish: 'job-lost',
+  'stack-step': 'stack-step',
 }
 
 export function bootDuties(world: World, host: Host): void {

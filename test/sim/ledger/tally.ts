@@ -135,6 +135,7 @@ export const EVENTS = {
   'job-adopted': 'a daemon found the record of a job that an earlier one had started',
   'job-record-lost': "a host's disk was restored without the record of a job",
   'job-lost': 'voters ended the run of a host that was gone',
+  'stack-step': 'voters let a step of a stack deploy begin, or sent it back',
   'pre-deploy-passed': 'a pre-deploy command succeeded',
   'pre-deploy-failed': 'a pre-deploy command failed',
   'rogue-as-voter': 'the rogue proposed what only voters may',
