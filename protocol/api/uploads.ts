@@ -77,6 +77,12 @@ export const UPLOAD_ROUTES = {
     events: progressSchema,
     result: z.object({ digest, manifest: manifestSchema }),
   },
+  'POST /v1/uploads/base': {
+    summary: 'List the chunks of an image that an upload extends, and with `fetch`, fetch those that the daemon lacks',
+    body: z.strictObject({ source: digest, fetch: z.boolean() }),
+    events: progressSchema,
+    result: z.object({ index: z.string() }),
+  },
   'POST /v1/uploads/reuse': {
     summary: 'Add an unsigned image that reuses the content of a source image, fetching the source first if necessary',
     body: z.strictObject({ source: digest, manifest }),

@@ -1,5 +1,6 @@
 // The files that a container mounts: those of the project, text from the settings, and secrets.
 import * as z from 'zod'
+import type { Digest } from '../identity/ids.ts'
 import { digest } from '../statements/fields.ts'
 import { secretName } from '../statements/secret.ts'
 import { containerFields, splitVolume } from './container.ts'
@@ -107,3 +108,24 @@ export function volumesOf(run: { readonly volumes?: unknown; readonly files?: un
     ...files.flatMap(({ volume, target }) => (volume === undefined ? [] : `${volume}:${target}`)),
   ]
 }
+
+/** Lists the project's files and directories that a release mounts. The settings may be unparsed. */
+export const sourcesOf = (
+  run: { readonly files?: unknown } = {},
+): { source: string; target: string; digest: Digest }[] =>
+  (fileFields.files.safeParse(run.files).data ?? []).flatMap(({ source, target, digest }) =>
+    source === undefined || target === undefined || digest === undefined ? [] : { source, target, digest },
+  )
+
+/** Lists the paths in the container at which the settings mount something. */
+export const mountTargetsOf = (run: {
+  readonly files?: readonly Pick<MountedFile, 'target' | 'secret'>[] | undefined
+  readonly volumes: readonly string[]
+  readonly writable: readonly string[]
+  readonly tmpfs?: readonly string[] | undefined
+}): string[] => [
+  ...(run.files ?? []).map(targetOf),
+  ...run.volumes.map(volume => splitVolume(volume).target),
+  ...run.writable.map(path => `/${path}`),
+  ...(run.tmpfs ?? []).map(mount => mount.split(':', 1)[0]!),
+]

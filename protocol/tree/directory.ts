@@ -25,6 +25,8 @@ interface DirectoryOptions extends CredentialRules {
   readonly select?: PathSelection
   /** If true, builds the tree as fleetd 0.1 did: every entry is world-readable, and every mtime is zero. */
   readonly dropMetadata?: boolean
+  /** Changes the entries after they have been screened. */
+  readonly adjust?: (entries: readonly SourceEntry[]) => readonly SourceEntry[]
 }
 
 interface Walk {
@@ -42,7 +44,7 @@ type OnEntry = (location: string, path: string, info: BigIntStats) => void
 export async function readDirectory(
   directory: string,
   signal: AbortSignal,
-  { select = () => 'keep', dropMetadata = false, ...rules }: DirectoryOptions = {},
+  { select = () => 'keep', dropMetadata = false, adjust = entries => entries, ...rules }: DirectoryOptions = {},
 ): Promise<Tree> {
   const root = resolve(directory)
   const walk = (onEntry: OnEntry): Promise<void> =>
@@ -64,7 +66,7 @@ export async function readDirectory(
   const entries = await withoutKeys(listed, rules, warnings, signal)
   warnOfReferences(entries, [root, await realpath(root)], warnings)
   await warnOfCapabilities(root, entries, warnings, signal)
-  return openTree(entries, warnings, async () => {
+  return openTree(adjust(entries), warnings, async () => {
     const unseen = new Map(stamps)
     await walk((location, path, info) => {
       if (unseen.get(path) !== entryStampOf(info)) throw changed(location, unseen.has(path) ? 'changed' : 'was added')

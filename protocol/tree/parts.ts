@@ -4,6 +4,8 @@ const PIECE_BYTES = 256 * 1024
 
 /** A byte range of an image's content, such as one member of a tar with its header and padding. */
 export interface Part {
+  /** The name of a tar's member. That of a directory ends with a slash. */
+  readonly name?: string
   readonly size: number
   /**
    * The build cache key: parts with equal identities have equal bytes. Undefined if the bytes could change undetected.

@@ -35,17 +35,21 @@ export async function readPlainFile(
   return joinParts(parts, warnings.lines(), () => void headOf(file, 0))
 }
 
-/** Creates a tree that holds a single file under its own name, with the bits of `addedMode` added to its mode. */
+/** Creates a tree that holds a single file under `path` or its own name, with the bits of `addedMode` added to its mode. */
 export async function readSingleFile(
   location: string,
   info: BigIntStats,
   signal: AbortSignal,
   rules: CredentialRules,
-  addedMode = 0,
+  { addedMode = 0, path }: { readonly addedMode?: number; readonly path?: string } = {},
 ): Promise<Tree> {
   const { file, warnings } = await inspect(location, info, signal, rules)
   assertPath(file.path, location)
-  return openTree([{ ...file, mode: file.mode | addedMode }], warnings, () => void headOf(file, 0))
+  return openTree(
+    [{ ...file, path: path ?? file.path, mode: file.mode | addedMode }],
+    warnings,
+    () => void headOf(file, 0),
+  )
 }
 
 async function inspect(

@@ -66,6 +66,10 @@ class Member implements Part {
     this.size = this.#headerBytes + padded(this.#header.size)
   }
 
+  get name(): string {
+    return this.#header.name
+  }
+
   get identity(): string | undefined {
     const { name, linkname, mode, mtimeSeconds } = this.#header
     const content = this.#entry.type === 'file' ? this.#entry.version : linkname

@@ -1,7 +1,9 @@
 // Decides what a deploy does. Nothing here reads or writes anything, not even the clock.
+
 import { type AppView, FleetError } from '../../../protocol/index.ts'
 import { plural, size } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
+import { fileChangeLines } from '../file/mounted-files.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
 import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
 import { changesBetween, describeChange } from './changes.ts'
@@ -193,20 +195,22 @@ function makesItsOwnCopy(
 
 /** Describes how the release differs from what the group runs. */
 function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size }: Readiness): Output {
-  const { group, manifest, running, app, placement } = facts
+  const { group, manifest, running, app, placement, fileChanges = [] } = facts
+  const mounted = fileChanges.length === 0 ? {} : { fileChanges }
   const changes = changesBetween(running, manifest)
   const filesChanged = running?.index !== manifest.index
   const names = hosts.map(({ name }) => name)
   const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)
   const placed = placementLines(facts).length === 0 ? {} : { placement, stopping }
   return {
-    json: { ...identityOf(facts, true), hosts: names, ...placed, filesChanged, uploadBytes, changes },
+    json: { ...identityOf(facts, true), hosts: names, ...placed, filesChanged, ...mounted, uploadBytes, changes },
     lines: [
       `would deploy ${labelOf(manifest)} to group ${group}${running === undefined ? '' : `, replacing ${labelOf(running)}`}`,
       `hosts: ${listed(names)}`,
       ...placementLines(facts),
       ...(stopping.length === 0 ? [] : [`stops on: ${listed(stopping)}`]),
       `files: ${filesChanged ? `${size(manifest.size)}, of which ${size(uploadBytes)} to upload` : 'unchanged'}`,
+      ...fileChangeLines(fileChanges).map(line => `  ${line}`),
       `settings:${changes.length === 0 ? ' unchanged' : ''}`,
       ...changes.map(change => `  ${describeChange(change)}`),
     ],

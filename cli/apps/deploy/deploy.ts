@@ -6,6 +6,7 @@ import { warnOfIgnored } from '../../input/flag-warnings.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
 import { type DeployFile, readDeployFile } from '../file/file.ts'
+import { addFiles, changedFiles, withFiles } from '../file/mounted-files.ts'
 import { throwWithRolloutKeys } from '../file/rollout-keys.ts'
 import { refreshSchema } from '../file/schema-file.ts'
 import { withSource } from '../file/source.ts'
@@ -41,12 +42,14 @@ export async function deploy(context: Context, place: string | undefined, flags:
   for (const warning of given.warnings) warn(context, warning)
   const options = optionsOf(context, given, flags)
   const group = await groupFor(context, given, options.group)
-  const file = await withImpliedSettings(context, given, { group, dryRun: options.dryRun === true })
+  const implied = await withImpliedSettings(context, given, { group, dryRun: options.dryRun === true })
+  const file = await withFiles(context, implied)
   const signer = options.dryRun ? undefined : await signerOf(context)
   const request = await gatherRequest(context, file, { group, signer }, options)
-  return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (measured, close) => {
-    const facts = await gatherFacts(context, request, { measured, close }, options)
-    return apply(context, signer, await withReadiness(context, facts, options), options)
+  return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (image, close) => {
+    const facts = await gatherFacts(context, request, { measured: addFiles(image, file), close }, options)
+    const fileChanges = options.dryRun ? await changedFiles(context, file, facts.running) : []
+    return apply(context, signer, await withReadiness(context, { ...facts, fileChanges }, options), options)
   })
 }
 

@@ -1,6 +1,6 @@
 // What `deploy` does for an app with domains, besides adding the ingress.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, settings } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import type { DeployFile } from '../file/file.ts'
 import { isTree } from '../file/source.ts'
@@ -20,7 +20,7 @@ export const hasDomains = ({ run }: DeployFile): boolean => (run.domains?.length
 
 /** An app with domains starts first, unless its file says otherwise, it has data, or two copies of it cannot run. */
 export async function withDefaultOrder(context: Context, file: DeployFile): Promise<DeployFile> {
-  const namesData = file.run.volumes.length > 0 || JSON.stringify(file.written).includes('FLEET_DATA')
+  const namesData = settings.volumesOf(file.run).length > 0 || JSON.stringify(file.written).includes('FLEET_DATA')
   if (file.rollout.order !== undefined || namesData) return file
   const run = { ...file.run, network: file.written.network === 'private' ? 'private' : 'host' } as const
   const [problem] = [...startFirstProblems(run), ...((await isTree(file)) ? sharedCheckProblems(run) : [])]

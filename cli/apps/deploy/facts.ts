@@ -11,6 +11,7 @@ import type {
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import type { KeyRights } from '../../trust/signer.ts'
 import type { DeployFile } from '../file/file.ts'
+import type { FileChange } from '../file/mounted-files.ts'
 import type { Source } from '../file/source.ts'
 import { isPlacedAs } from '../operate/placement.ts'
 import type { Healthcheck } from './image-facts.ts'
@@ -55,6 +56,8 @@ export interface Facts extends DeployRequest {
   readonly namesakes: readonly Namesake[]
   readonly app: AppView | undefined
   readonly running: Manifest | undefined
+  /** For a dry run, the mounted files that differ from those of `running`. */
+  readonly fileChanges?: readonly FileChange[]
   /** Before an app's first deploy in a stack, the app that has its name without the stack. */
   readonly unstacked?: AppView | undefined
   /** The app's newest rollout, unless that has completed. */

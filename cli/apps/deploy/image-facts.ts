@@ -48,7 +48,7 @@ export type Healthcheck = 'present' | 'absent' | 'unknown'
 export async function healthcheckOf({ run }: DeployFile, measured: Measured): Promise<Healthcheck> {
   if (run.checks.length > 0) return 'present'
   if (measured.fields.kind !== 'oci' || run.healthcheck === false) return 'absent'
-  if ('stored' in measured) return 'unknown'
+  if ('stored' in measured || measured.parts.some(part => 'storedIn' in part)) return 'unknown'
   const blobs = measured.parts.flatMap(part => ('blob' in part ? [part.blob] : []))
   return (await hasHealthcheck(blobs[0]!, blobs)) ? 'present' : 'absent'
 }

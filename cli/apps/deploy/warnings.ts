@@ -60,9 +60,8 @@ export function droppedVolumes(running: Pick<Release, 'run'> | undefined, next: 
 }
 
 function volumesOf(release: Pick<Release, 'run'> | undefined): (settings.Volume & { source: string })[] {
-  const volumes = release?.run.volumes
-  return (Array.isArray(volumes) ? volumes : []).flatMap(volume => {
-    const { source, ...rest } = settings.splitVolume(String(volume))
+  return settings.volumesOf(release?.run ?? {}).flatMap(volume => {
+    const { source, ...rest } = settings.splitVolume(volume)
     return source === undefined ? [] : [{ source, ...rest }]
   })
 }

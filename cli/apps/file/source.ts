@@ -46,18 +46,29 @@ export interface Source {
   close(): Promise<void>
 }
 
-/** Reads and hashes a deploy file's source, and calls `use`. Removes the temporary files unless `use` already has. */
-export async function withSource<T>(
+type SourceOptions = { readonly group: string } & MeasureOptions
+
+const mountsSources = ({ run }: DeployFile): boolean => run.files?.some(({ source }) => source !== undefined) === true
+
+/** Deploy files with the same key have the same container image, so one `readSource` serves them all. */
+export const sourceKeyOf = (file: DeployFile): string =>
+  JSON.stringify([
+    resolve(dirname(file.path)),
+    file.build ?? file.source,
+    isInFleet(file.source) && mountsSources(file),
+  ])
+
+/** Reads and hashes a deploy file's source, without the files that it mounts. The caller closes it. */
+export async function readSource(
   context: Context,
   file: DeployFile,
-  { group, ...options }: { readonly group: string } & MeasureOptions,
-  use: (measured: Measured, close: Source['close']) => Promise<T>,
-): Promise<T> {
+  { group, ...options }: SourceOptions,
+): Promise<Source> {
   const { source } = file
   if (isInFleet(source)) {
-    const measured = await measureStored(context, source.slice(IN_FLEET.length))
+    const measured = await measureStored(context, source.slice(IN_FLEET.length), mountsSources(file))
     file.assertRunnable(measured.fields.kind === 'oci')
-    return use(measured, async () => undefined)
+    return { measured, close: async () => undefined }
   }
   const isProgram = await isTree(file)
   file.assertRunnable(!isProgram)
@@ -74,6 +85,22 @@ export async function withSource<T>(
   try {
     const measured = await measure(context, content, options)
     for (const warning of content.warnings) warn(context, warning)
+    return { measured, close }
+  } catch (error) {
+    await close()
+    throw error
+  }
+}
+
+/** Calls `use` with a deploy file's source. Removes the temporary files unless `use` already has. */
+export async function withSource<T>(
+  context: Context,
+  file: DeployFile,
+  options: SourceOptions,
+  use: (measured: Measured, close: Source['close']) => Promise<T>,
+): Promise<T> {
+  const { measured, close } = await readSource(context, file, options)
+  try {
     return await use(measured, close)
   } finally {
     await close()
@@ -105,9 +132,12 @@ export async function locateTree({ path, source, exclude }: DeployFile): Promise
   }
   // Exclude the deploy file too, so that changing only settings requires no content transfer.
   const itself = relative(await realpath(root), await realpath(path))
-  const own = itself.startsWith('../') || itself === '' ? [] : [`/${itself.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
-  return { root, exclude: [...own, ...exclude] }
+  return { root, exclude: [...patternFor(itself), ...exclude] }
 }
+
+/** The pattern that matches just this relative path. There is none for a path outside the directory. */
+export const patternFor = (path: string): string[] =>
+  path.startsWith('../') || path === '' ? [] : [`/${path.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
 
 async function openTree(context: Context, file: DeployFile): Promise<Content> {
   const { root, exclude } = await locateTree(file)

@@ -42,7 +42,7 @@ export const placementSection = z.strictObject({
 })
 
 const keepsData = ({ run }: Release): boolean =>
-  (Array.isArray(run.volumes) && run.volumes.length > 0) || JSON.stringify(run).includes('FLEET_DATA')
+  settings.volumesOf(run).length > 0 || JSON.stringify(run).includes('FLEET_DATA')
 
 /** Builds a placement with defaults applied. Lists are sorted, so that reordering them does not count as a change. */
 export function placementOf(section: z.output<typeof placementSection>, release: Release, app?: AppView): Placement {

@@ -12,28 +12,39 @@ const MAX_FILES = 64
 const MAX_BYTES = 256 * 1024 * 1024
 const CHECKSUM_BYTES = 64
 
-/** Stores the record of a source's last build. The cache is only an optimization, so its methods never reject. */
-export interface BuildCache {
-  load(): Promise<BuildRecord | undefined>
-  save(record: BuildRecord): Promise<void>
+/** Stores one record. A cache is only an optimization, so its methods never reject. */
+export interface Cache<T> {
+  load(): Promise<T | undefined>
+  save(record: T): Promise<void>
   forget(): Promise<void>
 }
 
+/** Stores the record of a source's last build. */
+export type BuildCache = Cache<BuildRecord>
+
 const ignore = (): undefined => undefined
 
-/** Opens the build cache for a source. Returns undefined if caching is off or the user has no cache directory. */
-export function openBuildCache(env: NodeJS.ProcessEnv, kind: string, location: string): BuildCache | undefined {
-  const directory = cacheDirectory(env, 'builds')
+export const openBuildCache = (env: NodeJS.ProcessEnv, kind: string, location: string): BuildCache | undefined =>
+  openCache(env, 'builds', `${kind} ${location}`, MAX_FILES)
+
+/** Opens an entry of the named cache. Returns undefined if caching is off or the user has no cache directory. */
+export function openCache<T>(
+  env: NodeJS.ProcessEnv,
+  name: string,
+  key: string,
+  maxFiles: number,
+): Cache<T> | undefined {
+  const directory = cacheDirectory(env, name)
   if (directory === undefined) return undefined
-  const file = join(directory, sha256(Buffer.from(`${FORMAT} ${kind} ${location}`)))
+  const file = join(directory, sha256(Buffer.from(`${FORMAT} ${key}`)))
   return {
-    load: () => load(file).catch(ignore),
-    save: record => save(file, record).catch(ignore),
+    load: () => load<T>(file).catch(ignore),
+    save: record => save(file, record, maxFiles).catch(ignore),
     forget: () => rm(file, { force: true }).catch(ignore),
   }
 }
 
-async function load(file: string): Promise<BuildRecord | undefined> {
+async function load<T>(file: string): Promise<T | undefined> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   try {
     const info = await handle.stat()
@@ -49,7 +60,7 @@ async function load(file: string): Promise<BuildRecord | undefined> {
 }
 
 /** Writes the record atomically, so that concurrent builds never read a partial file. */
-async function save(file: string, record: BuildRecord): Promise<void> {
+async function save(file: string, record: unknown, maxFiles: number): Promise<void> {
   const body = Buffer.from(JSON.stringify(record))
   if (CHECKSUM_BYTES + body.byteLength > MAX_BYTES) return
   await mkdir(dirname(file), { recursive: true, mode: 0o700 })
@@ -60,5 +71,5 @@ async function save(file: string, record: BuildRecord): Promise<void> {
   } finally {
     await rm(temporary, { force: true })
   }
-  await trim(dirname(file), { files: MAX_FILES, bytes: MAX_BYTES })
+  await trim(dirname(file), { files: maxFiles, bytes: MAX_BYTES })
 }

@@ -5,7 +5,10 @@ import {
   type Digest,
   encodeIndex,
   FleetError,
+  LIMITS,
   type Manifest,
+  openIndex,
+  settings,
   sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
@@ -20,10 +23,11 @@ import { isUnknownRoute } from './legacy/unsupported.ts'
 
 const MIN_CACHED_BYTES = 512 * 1024
 
-/** Content that is chunked independently: a tar, a file, or one blob of a container image. */
+/** Content that is chunked independently: a tar, a file, or a container image's blob, which may be in the fleet. */
 export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
-  | { readonly tree: Tree; readonly cache: BuildCache | undefined }
+  | { readonly tree: Tree; readonly cache: Pick<BuildCache, 'forget'> | undefined }
   | { readonly blob: ContentBlob }
+  | { readonly storedIn: Digest }
 )
 
 /** Content whose chunks are known. It was either read locally (`parts`) or is already in the fleet (`stored`). */
@@ -107,14 +111,35 @@ async function measureBlob(
 }
 
 function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFields {
-  const refs = parts.flatMap(part => part.refs)
-  const fields = { kind: content.kind, size: sizeOf(refs), chunks: refs.length, index: sha256(encodeIndex(refs)) }
+  const fields = { kind: content.kind, ...totalsOf(parts) }
   if (content.kind !== 'oci') return fields
   return { ...fields, blobs: content.blobs.map(({ digest }, at) => [digest, sizeOf(parts[at]!.refs)]) }
 }
 
+function totalsOf(parts: readonly MeasuredPart[]): Pick<ContentFields, 'size' | 'chunks' | 'index'> {
+  const refs = parts.flatMap(part => part.refs)
+  return { size: sizeOf(refs), chunks: refs.length, index: sha256(encodeIndex(refs)) }
+}
+
+/** Appends blobs to a container image. One that the fleet stores must have been measured with `listsChunks`. */
+export function withBlobs(image: Measured, more: readonly { digest: Digest; part: MeasuredPart }[]): Measured {
+  if (!('parts' in image)) throw new FleetError('internal', 'cannot add files to an image whose chunks are not known')
+  const [blobs, parts] = [[...image.fields.blobs!], [...image.parts]]
+  for (const { digest, part } of more) {
+    if (blobs.some(([each]) => each === digest)) continue
+    blobs.push([digest, sizeOf(part.refs)])
+    parts.push(part)
+  }
+  if (blobs.length > LIMITS.blobs)
+    throw new FleetError(
+      'too-large',
+      `the image's layers and the sources in run.files are more than ${LIMITS.blobs} together; mount directories instead of single files`,
+    )
+  return { fields: { ...image.fields, ...totalsOf(parts), blobs }, parts }
+}
+
 /** Like `measure`, for an image that the fleet already stores, such as one pushed to a member's registry. */
-export async function measureStored(context: Context, reference: string): Promise<Measured> {
+export async function measureStored(context: Context, reference: string, listsChunks = false): Promise<Measured> {
   const found = await findImage(context, reference).catch((error: unknown) => {
     // The lookup fails as ambiguous if several groups have a release with this version. If all of those releases have
     // the same files, the error's `sameFiles` names one to use.
@@ -126,7 +151,33 @@ export async function measureStored(context: Context, reference: string): Promis
   // Keep the labels that map a blob's digest to its SHA-512 alias, because they are part of the image's layout.
   const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))
   const oci = blobs === undefined ? {} : { blobs, labels: Object.fromEntries(aliases) }
-  return { fields: { kind, size, chunks, index, ...oci }, stored: found.digest }
+  const fields = { kind, size, chunks, index, ...oci }
+  if (!listsChunks || blobs === undefined) return { fields, stored: found.digest }
+  const own = await storedBlobs(context, found.digest, found.manifest)
+  return withBlobs({ fields: { ...fields, blobs: [] }, parts: [] }, own)
+}
+
+/** Lists the chunks of each blob of a stored container image. If it is a release, its mounted files are left out. */
+async function storedBlobs(
+  { client }: Context,
+  source: Digest,
+  manifest: Manifest,
+): Promise<{ digest: Digest; part: MeasuredPart }[]> {
+  const { index } = await client
+    .stream('POST /v1/uploads/base', { body: { source, fetch: false } }, () => undefined)
+    .catch(cause => {
+      if (!isUnknownRoute(cause)) throw cause
+      const message = 'the daemon is too old to add run.files to a fleet:// image; upgrade fleetd on its host'
+      throw new FleetError('refused', message, { cause })
+    })
+  const refs = openIndex(Buffer.from(index, 'base64url'), manifest)
+  const mounted = settings.sourcesOf(manifest.release?.run).map(({ digest }) => digest)
+  let end = 0
+  return manifest.blobs!.flatMap(([digest, size]) => {
+    const start = end
+    for (let left = size; left > 0 && end < refs.length; ) left -= refs[end++]!.length
+    return mounted.includes(digest) ? [] : { digest, part: { refs: refs.slice(start, end), storedIn: source } }
+  })
 }
 
 /**

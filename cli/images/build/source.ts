@@ -49,7 +49,7 @@ export async function openSource(path: string, options: SourceOptions, signal: A
   const archive = await openArchive(location, file, rules, signal)
   if (archive !== undefined) return archive
   if (isExecutable(file))
-    return { kind, location, close, ...(await readSingleFile(location, info, signal, rules, 0o100)) }
+    return { kind, location, close, ...(await readSingleFile(location, info, signal, rules, { addedMode: 0o100 })) }
   throw new FleetError(
     'bad-input',
     `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +

@@ -29,8 +29,9 @@ const totalOf = (missing: Missing): number => [...missing.values()].reduce((sum,
 export async function missingBytes({ client }: Context, measured: Measured): Promise<number> {
   if ('stored' in measured) return 0
   return totalOf(
-    await findMissing(measured.parts, body =>
-      client.stream('POST /v1/uploads/missing', { body }, ignore).catch(explainUnknownRoute),
+    await findMissing(
+      measured.parts.filter(part => !('storedIn' in part)),
+      body => client.stream('POST /v1/uploads/missing', { body }, ignore).catch(explainUnknownRoute),
     ),
   )
 }
@@ -59,6 +60,7 @@ async function send(context: Context, measured: Local, manifest: string): Promis
     const missing = await findMissing(measured.parts, body =>
       client.stream('POST /v1/uploads/:id/index', { params, body }, ignore),
     )
+    await fetchStored(context, measured, missing)
     await sendChunks(context, params.id, measured, missing)
     const meter = createMeter(context, 'verifying')
     return await client
@@ -108,6 +110,20 @@ async function findMissing(
   return missing
 }
 
+/** Has the daemon fetch the `missing` chunks that other members have, and takes them off the list. */
+async function fetchStored(context: Context, { parts }: Local, missing: Missing): Promise<void> {
+  const sources = new Set<Digest>()
+  for (const part of parts)
+    if ('storedIn' in part) for (const { digest } of part.refs) if (missing.delete(digest)) sources.add(part.storedIn)
+  const meter = createMeter(context, 'fetching')
+  for (const source of sources)
+    await context.client
+      .stream('POST /v1/uploads/base', { body: { source, fetch: true } }, ({ done, total }) =>
+        meter.update(done, total),
+      )
+      .finally(meter.clear)
+}
+
 async function sendChunks(context: Context, id: string, { parts }: Local, missing: Missing): Promise<void> {
   const meter = createMeter(context, 'uploading')
   const total = totalOf(missing)
@@ -118,7 +134,7 @@ async function sendChunks(context: Context, id: string, { parts }: Local, missin
   try {
     let position = 0
     for (const part of parts) {
-      if (!part.refs.some(({ digest }) => missing.has(digest))) position += part.refs.length
+      if ('storedIn' in part || !part.refs.some(({ digest }) => missing.has(digest))) position += part.refs.length
       else
         for await (const [{ digest, length }, fill] of 'tree' in part ? rangesOf(part) : reread(part)) {
           context.signal.throwIfAborted()
@@ -131,9 +147,9 @@ async function sendChunks(context: Context, id: string, { parts }: Local, missin
   } catch (error) {
     // A chunk digest mismatch means that a file changed but kept its timestamps, which can happen with writes through
     // mmap(2). Drop the build cache, which is now stale.
-    const [part] = parts
-    if (!(error instanceof FleetError && error.code === 'corrupt' && part !== undefined && 'tree' in part)) throw error
-    await part.cache?.forget()
+    const trees = parts.filter(part => 'tree' in part)
+    if (!(error instanceof FleetError && error.code === 'corrupt' && trees.length > 0)) throw error
+    for (const { cache } of trees) await cache?.forget()
     throw sourceChanged()
   } finally {
     meter.clear()

@@ -92,6 +92,10 @@ const UPLOADS: DeployerRoutes = {
     assertOwnSource(scope, source.manifest)
     return source
   },
+  ...guarded('POST /v1/uploads/base', async ({ all, scope }, { body }, signal) => {
+    const source = await all['GET /v1/uploads/source']({ query: { image: body.source } }, async () => undefined, signal)
+    assertOwnSource(scope, source.manifest)
+  }),
   ...guarded('POST /v1/uploads/reuse', async ({ all, scope }, { body }, signal) => {
     assertOwnRelease(scope, body.manifest)
     const source = await all['GET /v1/uploads/source']({ query: { image: body.source } }, async () => undefined, signal)

@@ -5,6 +5,7 @@ import {
   type Manifest,
   openManifest,
   sha256,
+  toDocument,
   UPLOAD_LIMITS,
   type UPLOAD_ROUTES,
 } from '../../../protocol/index.ts'
@@ -20,6 +21,15 @@ export function uploadHandlers(deps: ServerDeps): Handlers<keyof typeof UPLOAD_R
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
   const uploads = new ImageUploads(store)
+  /** Fetches a source image's missing chunks, because at first only this daemon will offer the new image to peers. */
+  async function complete(
+    source: StoredImage,
+    update: (progress: { done: number; total: number }) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    if (images.heldChunks(source) < source.index.length)
+      await images.fetch(source.digest, { signal, onProgress: ({ done, total }) => void update({ done, total }) })
+  }
   return {
     async 'POST /v1/uploads/missing'({ body }) {
       return { missing: parseIndexPart(body).flatMap(({ digest }, position) => (store.has(digest) ? [] : [position])) }
@@ -58,16 +68,21 @@ export function uploadHandlers(deps: ServerDeps): Handlers<keyof typeof UPLOAD_R
       const { digest, manifest } = await findInFleet(images, query.image, signal)
       return { digest, manifest }
     },
+    async 'POST /v1/uploads/base'({ body }, update, signal) {
+      trust.demand()
+      return retention.during(body.source, async () => {
+        const source = await findInFleet(images, body.source, signal)
+        if (body.fetch) await complete(source, update, signal)
+        return { index: toDocument(encodeIndex(source.index)) }
+      })
+    },
     async 'POST /v1/uploads/reuse'({ body }, update, signal) {
       trust.demand()
       const manifest = parseManifest(body.manifest)
       return retention.during(body.source, async () => {
         const source = await findInFleet(images, body.source, signal)
         assertSameContent(manifest, source)
-        // Fetch any missing chunks of the source image, because at first only this daemon will offer the new image to
-        // peers.
-        if (images.heldChunks(source) < source.index.length)
-          await images.fetch(source.digest, { signal, onProgress: ({ done, total }) => void update({ done, total }) })
+        await complete(source, update, signal)
         return builtOf(await images.add(body.manifest, encodeIndex(source.index)), 0)
       })
     },

@@ -46,14 +46,12 @@ export function programOf(app: string, image: Pick<Manifest, 'kind' | 'release'>
     uid: null,
     isContainer,
     hasSecrets,
-    hasUnpinnedVolumes: hasVolumes(release.run.volumes),
+    hasUnpinnedVolumes: hasVolumes(release.run),
   }
 }
 
-function hasVolumes(written: unknown): boolean {
-  const volumes = settings.containerFields.volumes.safeParse(written).data ?? []
-  return volumes.some(volume => settings.splitVolume(volume).source?.startsWith('/') === false)
-}
+const hasVolumes = (run: Parameters<typeof settings.volumesOf>[0]): boolean =>
+  settings.volumesOf(run).some(volume => settings.splitVolume(volume).source?.startsWith('/') === false)
 
 const nameIn = (user: unknown): string => (typeof user === 'string' ? user.split(':')[0]!.slice(0, LIMITS.name) : '')
 
@@ -74,7 +72,7 @@ export function createProgramUsers(apps: HostApps): (candidate: Preflight | null
       uid: null,
       isContainer,
       hasSecrets: false,
-      hasUnpinnedVolumes: isContainer && hasVolumes(layer.volumes),
+      hasUnpinnedVolumes: isContainer && hasVolumes(layer),
     }
   }
 
