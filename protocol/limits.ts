@@ -127,15 +127,21 @@ export const LIMITS = {
   /** The maximum number of slots per layer. They are named `a` to `i`. */
   slots: 9,
   /** The maximum number of secrets per release, and the maximum size of a secret's value. */
-  releaseSecrets: 64,
+  releaseSecrets: 256,
   secretValue: 64 * 1024,
+  /** How many secrets fleetd 0.3 reads in a manifest's `secrets`. A release lists the rest in its run settings. */
+  listedSecrets: 64,
   /** The maximum size of a secret's statement, and how many extra hosts and older versions it may list. */
   secret: 24 * 1024,
   secretHosts: 256,
   secretVersions: 96,
+  secretComparison: 48 * 1024,
   /** The maximum number and total size of the secret versions and removals that one host stores. */
   storedSecrets: 4096,
   storedSecretBytes: 16 * 1024 * 1024,
+  /** How much of that a stack may have for its deployer key to add more. */
+  stackSecrets: 1024,
+  stackSecretBytes: 2 * 1024 * 1024,
   /** The maximum number of services per node. */
   services: 16,
   /** The maximum number of scheduled jobs per app. */

@@ -5,6 +5,7 @@ import {
   authorityFrom,
   covers,
   type Digest,
+  describeGrant,
   ENDORSEMENT,
   type Endorsement,
   type FleetId,
@@ -15,7 +16,9 @@ import {
   type Millis,
   type PublicKey,
   type Statement,
+  secretTitle,
   sign,
+  splitSecretName,
   type Use,
   useOf,
 } from '../../protocol/index.ts'
@@ -40,24 +43,34 @@ export function assertOperator({ policy }: Authority, key: PublicKey, keyFile: s
 }
 
 /** Throws `refused` unless the key is an operator's, or a deployer's whose grant covers this deployment. */
-export function assertMayDeploy({ policy }: Authority, key: PublicKey, use: Required<Use>, keyFile: string): void {
+export function assertMayDeploy(
+  { policy }: Authority,
+  key: PublicKey,
+  use: Use & Required<Omit<Use, 'stack'>>,
+  keyFile: string,
+): void {
   const grants = grantsOf(policy, [key])
   if (policy.operators.includes(key) || grants.some(grant => covers(grant, use))) return
-  const { app, layer, group, secrets } = use
+  const { app, layer, group, stack, secrets } = use
   if (layer === AGENT_LAYER)
     throw new FleetError('refused', `cannot deploy ${app}: layer ${layer} is reserved for fleetd; choose another name`)
-  const nearest = grants.find(grant => covers(grant, { app, layer, group }))
+  const nearest = grants.find(grant => covers(grant, { ...use, secrets: [] }))
   const cause =
     grants.length === 0
       ? 'is neither an operator nor a deployer of this fleet'
       : nearest === undefined
-        ? `may only deploy ${grants.map(({ apps, groups }) => `${apps.join(', ')} to ${groups.join(', ')}`).join('; ')}`
-        : `may not use the secret ${secrets.filter(name => !nearest.secrets.includes(name)).join(', ')}`
+        ? `may only deploy ${grants.map(describeGrant).join('; ')}`
+        : `may not use the secret ${secrets
+            .filter(name => !covers(nearest, { secrets: [name] }))
+            .map(secretTitle)
+            .join(', ')}`
+  const isForStack = typeof stack === 'string' && !grants.some(grant => grant.apps.includes(layer))
+  const listed = secrets.filter(name => !isForStack || splitSecretName(name).stack !== stack).map(secretTitle)
   const flags = [
     `--add-deployer ${key}`,
-    `--apps ${[...new Set([app, layer])].join(',')}`,
+    isForStack ? `--stacks ${stack}` : `--apps ${[...new Set([app, layer])].join(',')}`,
     `--groups ${group}`,
-    ...(secrets.length === 0 ? [] : [`--secrets ${secrets.join(',')}`]),
+    ...(listed.length === 0 ? [] : [`--secrets ${listed.join(',')}`]),
   ]
   throw new FleetError(
     'refused',

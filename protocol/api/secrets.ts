@@ -1,11 +1,12 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { digest, label, nodeId, publicKey, time } from '../statements/fields.ts'
-import { MAX_SECRET_PAYLOAD, secretName } from '../statements/secret.ts'
+import { MAX_SECRET_PAYLOAD, secretMatches, secretName } from '../statements/secret.ts'
 import { document, list } from './fields.ts'
 import type { Route } from './route.ts'
 
 const secretViewSchema = z.object({
+  /** The stored name. A stack's secret is stored as FLEET_stack_SECRET_NAME, with `_` for each dash of the stack. */
   name: secretName,
   /** The current version. */
   version: digest,
@@ -61,5 +62,12 @@ export const SECRET_ROUTES = {
     body: z.strictObject({ statement: document(LIMITS.secret), payload: document(MAX_SECRET_PAYLOAD).optional() }),
     maxBody: 2 * (LIMITS.secret + MAX_SECRET_PAYLOAD),
     result: z.object({ name: secretName, version: digest, hosts: list(secretDeliverySchema) }),
+  },
+  'POST /v1/secrets/:group/compare': {
+    summary: 'Compare secrets with hashes of values. Answers only for the secrets that the signer could read anyway',
+    params: group,
+    body: z.strictObject({ statement: document(LIMITS.secretComparison) }),
+    maxBody: 2 * LIMITS.secretComparison,
+    result: z.object({ matches: secretMatches }),
   },
 } as const satisfies Record<string, Route>

@@ -6,7 +6,7 @@ import type { Plan } from '../statements/rollout.ts'
 import { open, type Statement } from '../statements/statement.ts'
 import { isPublisher } from './authority.ts'
 import { signaturesMissing } from './checks.ts'
-import { covers, grantsOf, type Use, useOf } from './grants.ts'
+import { covers, grantsOf, stackUse, type Use, useOf } from './grants.ts'
 import type { Authority } from './types.ts'
 
 /** An image that a host is about to unpack into one of its layers. */
@@ -67,7 +67,7 @@ function imageProblem(
   if (signed === undefined) return manifest.release === undefined ? undefined : 'nobody has signed this release'
   if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
   if (!isDeployerOf(authority, signed.signers, manifest))
-    return "the deployer key that signed the image is not authorized for the image's name, its layer or one of its secrets"
+    return "the deployer key that signed the image is not authorized for the image's name, its layer, its stack or one of its secrets"
   return manifest.release?.layer === layer
     ? undefined
     : `the release was signed with a deployer key, so it may run only in layer ${manifest.release?.layer}`
@@ -80,7 +80,7 @@ function planProblem(
   signed: Statement<Endorsement> | undefined,
 ): string | undefined {
   const { name, release } = manifest
-  if (!isGranted(authority, planners, { app: name, layer, group }))
+  if (!isGranted(authority, planners, { app: name, layer, group, ...stackUse(manifest) }))
     return `the deployer key that signed the plan may not deploy ${name} to that layer and group`
   if (release !== undefined && release.layer !== layer) return `this release can only run in layer ${release.layer}`
   if (signed === undefined) return 'nobody has signed this image'

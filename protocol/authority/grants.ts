@@ -2,9 +2,12 @@ import { capabilitiesOfMembers } from '../capabilities.ts'
 import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../identity/ids.ts'
 import type { Manifest } from '../images/manifest.ts'
+import { secretsOf } from '../images/release.ts'
 import { AGENT_LAYER } from '../rollouts/agent.ts'
-import type { Deployer, Policy } from '../statements/policy.ts'
+import { nameInStack } from '../settings/network.ts'
+import type { Deployer, Policy, StackDeployer } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
+import { splitSecretName } from '../statements/secret.ts'
 import type { Statement } from '../statements/statement.ts'
 
 /** The resources that a deployer key is being used for. Omitted fields are not checked. */
@@ -12,30 +15,63 @@ export interface Use {
   readonly app?: string
   readonly layer?: string
   readonly group?: string
+  /** The stack that the image says it is in, or null for none. */
+  readonly stack?: string | null
+  /** Stored names. */
   readonly secrets?: readonly string[]
 }
 
+/** The policy's deployer entries, for apps and for stacks. */
+export const allGrants = ({ deployers = [], stackDeployers = [] }: Policy): Deployer[] => [
+  ...deployers,
+  ...stackDeployers.map(grant => ({ ...grant, apps: [], ofStack: grant })),
+]
+
 /** The policy's deployer entries for any of these keys. */
-export const grantsOf = ({ deployers = [] }: Policy, keys: readonly PublicKey[]): Deployer[] =>
-  deployers.filter(({ key }) => keys.includes(key))
+export const grantsOf = (policy: Policy, keys: readonly PublicKey[]): Deployer[] =>
+  allGrants(policy).filter(({ key }) => keys.includes(key))
+
+export const matchesApp = (pattern: string, app: string): boolean =>
+  pattern.endsWith('*') ? app.startsWith(pattern.slice(0, -1)) : app === pattern
+
+/** Whether a stack's grant claims a name. `shop-eu-web` could be of `shop` or of `shop-eu`, hence the exceptions. */
+export const claimsName = ({ stack, except }: Pick<StackDeployer, 'stack' | 'except'>, app: string): boolean =>
+  nameInStack(app, stack) !== undefined && !except.some(pattern => matchesApp(pattern, app))
+
+/** Says what a grant lets its key deploy, such as `stack shop to prod`. */
+export const describeGrant = ({ apps, groups, ofStack }: Deployer): string =>
+  `${ofStack === undefined ? apps.join(', ') : `stack ${ofStack.stack}${ofStack.except.length === 0 ? '' : ` (not ${ofStack.except.join(', ')})`}`} to ${groups.join(', ')}`
 
 /**
  * Whether a deployer grant permits a use. No grant covers the agent layer, because replacing fleetd gives control of
  * the host.
  */
-export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use): boolean =>
-  layer !== AGENT_LAYER &&
-  (app === undefined || grant.apps.includes(app)) &&
-  (layer === undefined || grant.apps.includes(layer)) &&
-  (group === undefined || grant.groups.includes(group)) &&
-  secrets.every(name => grant.secrets.includes(name))
+export function covers(grant: Deployer, { app, layer, group, stack, secrets = [] }: Use): boolean {
+  const { ofStack } = grant
+  const hasName = (name: string | undefined): boolean =>
+    name === undefined || (ofStack === undefined ? grant.apps.includes(name) : claimsName(ofStack, name))
+  return (
+    layer !== AGENT_LAYER &&
+    hasName(app) &&
+    hasName(layer) &&
+    (group === undefined || grant.groups.includes(group)) &&
+    (ofStack === undefined || stack === undefined || stack === ofStack.stack) &&
+    secrets.every(name => grant.secrets.includes(name) || (ofStack && splitSecretName(name).stack === ofStack.stack))
+  )
+}
+
+/** The stack that an image is in. The empty release that `undeploy` rolls out fits any. */
+export function stackUse({ release }: Pick<Manifest, 'release'>): Pick<Use, 'stack'> {
+  if (release?.undeploy !== undefined) return {}
+  return { stack: typeof release?.run.stack === 'string' ? release.run.stack : null }
+}
 
 /**
  * Returns the permissions that a deployer needs to deploy an image. Undefined if the image is not a release, since
  * deployer grants cover only releases.
  */
 export const useOf = ({ name, release }: Manifest): Use | undefined =>
-  release && { app: name, layer: release.layer, secrets: Object.keys(release.secrets) }
+  release && { app: name, layer: release.layer, ...stackUse({ release }), secrets: Object.keys(secretsOf(release)) }
 
 /** Returns the deployer grants that the plan's signers hold for the plan's layer and group. */
 export const planGrants = (policy: Policy, { signers, body }: Statement<Plan>): Deployer[] =>

@@ -1,8 +1,9 @@
 import * as z from 'zod'
 import { check, issueText } from '../codec/schema.ts'
 import { FleetError } from '../errors.ts'
+import type { Digest } from '../identity/ids.ts'
 import { LIMITS } from '../limits.ts'
-import { type RunSettings, runSchema } from '../settings/index.ts'
+import { type RunSettings, runSchema, secretFields } from '../settings/index.ts'
 import { digest, label, recordOf } from '../statements/fields.ts'
 import { secretName } from '../statements/secret.ts'
 
@@ -14,14 +15,20 @@ export const releaseSchema = z.strictObject({
    * and forward a release even if they do not recognize its settings.
    */
   run: recordOf(z.string().max(64), z.unknown(), 64),
-  /** The version of each secret that the program gets as an environment variable. */
-  secrets: recordOf(secretName, digest, LIMITS.releaseSecrets),
+  /** The version of each secret, by its stored name. Read it with `secretsOf`, which adds `run.moreSecrets`. */
+  secrets: recordOf(secretName, digest, LIMITS.listedSecrets),
   /** Tags that a host must have to run the release, as regular expressions. Also applies to hosts that join later. */
   select: recordOf(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern), LIMITS.tagPatterns),
   /** Set only on the empty release that `undeploy` rolls out. It says whether FLEET_DATA is kept or deleted. */
   undeploy: z.enum(['keep-data', 'purge']).optional(),
 })
 export type Release = z.infer<typeof releaseSchema>
+
+/** Returns the versions of all of a release's secrets. No host runs a release whose `run.moreSecrets` is malformed. */
+export const secretsOf = ({ run, secrets }: Pick<Release, 'run' | 'secrets'>): Record<string, Digest> => ({
+  ...secretFields.moreSecrets.safeParse(run.moreSecrets).data,
+  ...secrets,
+})
 
 /** The version names reserved for the empty releases that `undeploy` rolls out. */
 export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const

@@ -12,6 +12,7 @@ import { jobFields } from './jobs.ts'
 import { networkFields } from './network.ts'
 import { releaseOrder, releasePort } from './own-port.ts'
 import { containerResourcesSchema, resourcesSchema } from './resources.ts'
+import { secretFields } from './secrets.ts'
 import { stopSignal } from './signals.ts'
 import { parseTemplate } from './templates.ts'
 import { commandLine, EXPECTED_COMMAND, relativePath, text, variableName, writablePath } from './text.ts'
@@ -120,6 +121,7 @@ export const runSchema = z.strictObject({
   ...completionFields,
   ...networkFields,
   ...domainsFields,
+  ...secretFields,
   /**
    * Variables that the host builds from secrets and inherited values. A fleetd that predates this key refuses the
    * release.

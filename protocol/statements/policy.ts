@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { openObject } from '../codec/newer.ts'
 import { LIMITS } from '../limits.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
+import { serviceName } from './member.ts'
 import { secretName } from './secret.ts'
 import type { StatementKind } from './statement.ts'
 
@@ -47,7 +48,28 @@ export const deployerSchema = openObject({
    */
   users: z.array(z.string().min(1).max(129)).max(64).optional(),
 })
-export type Deployer = z.infer<typeof deployerSchema>
+
+/** An app's name, or `STACK-*` for every name with that prefix. */
+export const appPattern = z.union([label, z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}-\*$/)], {
+  error: "expected an app's name, or a prefix such as shop-eu-*",
+})
+
+/**
+ * A key that may deploy the apps of one stack, and use and set its secrets. Its `secrets` are further ones, of the group.
+ * These grants have a list of their own, so an older fleetd takes the key for a stranger's.
+ */
+export const stackDeployerSchema = openObject({
+  ...deployerSchema.omit({ apps: true }).shape,
+  stack: serviceName,
+  /** The names that begin with `STACK-`, but belong to other apps or stacks. */
+  except: z.array(appPattern).max(LIMITS.apps).default([]),
+  /** The hosts without an invite for the group that the key may give the stack's secrets to. */
+  hosts: z.array(nodeId).max(LIMITS.secretHosts).default([]),
+})
+export type StackDeployer = z.infer<typeof stackDeployerSchema>
+
+/** A grant of either kind. One for a stack has `ofStack`, and lists no apps. */
+export type Deployer = z.infer<typeof deployerSchema> & { readonly ofStack?: StackDeployer }
 
 /**
  * The root of trust. The digest of policy 1 is the fleet id. Policy N+1 is valid only if it is signed by a threshold of
@@ -64,6 +86,7 @@ export const policySchema = openObject({
   publishers: z.array(publicKey).max(64),
   /** A deployer key may have several entries. Each entry is checked separately, so their rights do not combine. */
   deployers: z.array(deployerSchema).max(64).optional(),
+  stackDeployers: z.array(stackDeployerSchema).max(64).optional(),
   /** Which nodes' registries (`--oci`) accept pushes: all members (the default), or those with a publisher's key. */
   pushes: z.enum(['members', 'publishers']).optional(),
   /** If true, voters refuse orders that are forwarded without their signature, which is how fleetd 0.1 sends them. */

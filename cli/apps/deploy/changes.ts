@@ -1,4 +1,4 @@
-import type { Manifest } from '../../../protocol/index.ts'
+import { type Manifest, secretsOf, secretTitle } from '../../../protocol/index.ts'
 import { short } from '../../output/text.ts'
 
 /** One setting that differs between two releases. A `null` value means that the setting is absent. */
@@ -23,10 +23,13 @@ export function describeChange({ setting, from, to }: ReleaseChange): string {
 }
 
 function settingsOf(manifest: Manifest | undefined): Map<string, string> {
-  const { run = {}, secrets = {}, select = {} } = manifest?.release ?? {}
+  const { run: { moreSecrets: _, ...run } = {}, select = {} } = manifest?.release ?? {}
+  const secrets = manifest?.release === undefined ? {} : secretsOf(manifest.release)
   return new Map([
     ...flatten('run', run),
-    ...Object.entries(secrets).map(([name, version]) => [`run.secrets.${name}`, `version ${short(version)}`] as const),
+    ...Object.entries(secrets).map(
+      ([name, version]) => [`run.secrets.${secretTitle(name)}`, `version ${short(version)}`] as const,
+    ),
     ...flatten('rollout.select', select),
   ])
 }

@@ -43,7 +43,7 @@ export async function assertCertificatesExist(context: Context, file: DeployFile
   if (missing !== undefined && unreachable.length === 0)
     throw new FleetError(
       'not-found',
-      `${file.placeOf('run', 'domains')}: group ${group} has no secret ${missing}; store the certificate and its key with "cat fullchain.pem key.pem | fleetctl secret set ${missing} --group ${group}", or write "certificate: private"`,
+      `${file.placeOf('run', 'domains')}: group ${group} has no secret ${missing}; store the certificate and its key with "cat fullchain.pem key.pem | fleetctl secret set ${missing} --group ${group}${file.stack === undefined ? '' : ' --no-stack'}", or write "certificate: private"`,
     )
 }
 

@@ -1,6 +1,13 @@
 // Prepares and starts the local plan that `--export` writes to a bundle.
 import { dirname, relative, resolve } from 'node:path'
-import { type AppView, type Digest, FleetError, type Manifest } from '../../../protocol/index.ts'
+import {
+  type AppView,
+  type Digest,
+  FleetError,
+  type Manifest,
+  secretsOf,
+  secretTitle,
+} from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { assertCanExport, cannotExport, writeBundle } from '../../rollouts/export.ts'
 import { DEVICE_EXPIRY_MS } from '../../rollouts/plan/compose.ts'
@@ -134,7 +141,7 @@ export async function exportRelease(
   const app = await findApp(context, layer, group)
   const expires = exported.expires ?? expiryOf(app, image) ?? (await startLocalPlan(context, signer, exported, app))
   await writeBundle(context, image, output, expires)
-  const secrets = Object.keys(manifest.release?.secrets ?? {})
+  const secrets = Object.keys(manifest.release === undefined ? {} : secretsOf(manifest.release)).map(secretTitle)
   if (secrets.length > 0)
     warn(
       context,

@@ -20,7 +20,7 @@ import { healthcheckOf } from './image-facts.ts'
 import { appsIn } from './ingress.ts'
 import { askHosts } from './preflight.ts'
 import { digestOf, manifestOf, releaseManifest } from './release.ts'
-import { releaseOf } from './secret-versions.ts'
+import { releaseOf, useOfFile } from './secret-versions.ts'
 import { namesakesOf } from './versions.ts'
 
 export interface RequestScope {
@@ -39,10 +39,9 @@ export async function gatherRequest(
   { group, signer }: RequestScope,
   options: DeployOptions,
 ): Promise<DeployRequest> {
-  const { name, layer } = file
+  const { layer } = file
   if (signer !== undefined) {
-    const use = { app: name, layer, group, secrets: file.run.secrets }
-    assertMayDeploy(signer.authority, signer.key.publicKey, use, context.keyFile)
+    assertMayDeploy(signer.authority, signer.key.publicKey, useOfFile(file, group), context.keyFile)
     if (options.bundle !== undefined) await assertExportable(context, signer, file, options.bundle, options.rollout)
   }
   await requireQuorum(context, group)

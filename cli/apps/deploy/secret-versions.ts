@@ -1,5 +1,18 @@
 // Makes a release from a deploy file, by choosing a version of each of its secrets.
-import { FleetError, type Release, releaseSchema, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  FleetError,
+  LIMITS,
+  type Release,
+  releaseSchema,
+  secretArguments,
+  secretsOf,
+  secretTitle,
+  settings,
+  splitSecretName,
+  storedSecretName,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { checked } from '../../input/checked.ts'
 import { assertMayDeploy, readAuthority } from '../../trust/authority.ts'
@@ -10,58 +23,113 @@ import { secretVersions } from '../secrets/list.ts'
 import { listed, warn } from './preflight.ts'
 import { manifestOf } from './release.ts'
 
-export async function releaseOf(context: Context, file: DeployFile, group: string): Promise<Release> {
-  const { versions: secrets, unreachable } = await secretVersions(context, group, file.run.secrets).catch(
-    async (error: unknown) => {
-      const kept = toFleetError(error).code === 'unavailable' ? await secretsInUse(context, file, group) : undefined
-      if (kept === undefined) throw error
-      warn(
-        context,
-        `no host of group ${group} answers, so this deploy reuses the secret versions of the current release`,
-      )
-      return { versions: kept, unreachable: [] }
-    },
-  )
-  const missing = file.run.secrets.filter(name => secrets[name] === undefined)
-  if (missing.length > 0) {
-    await assertSecretsVisible(context, file, group)
-    const set = `set it with "fleetctl secret set ${missing[0]} --group ${group}"`
-    const problem =
-      unreachable.length === 0
-        ? `group ${group} has no secret ${missing.join(', ')}; ${set}`
-        : `no reachable host of group ${group} has the secret ${missing.join(', ')}, but ${listed(unreachable)} did not answer; bring those hosts back or, only if it was never set or is lost, ${set}`
-    throw new FleetError('not-found', `${file.placeOf('run', 'secrets')}: ${problem}`)
-  }
-  return checked(releaseSchema, { layer: file.layer, run: file.written, secrets, select: file.rollout.select ?? {} })
-}
+/** The version of a secret that a dry run would have stored first. */
+export const PENDING_VERSION = '0'.repeat(64) as Digest
 
-/**
- * Throws `refused` if the user is a deployer that may not use the file's secrets. The daemon hides those from the
- * deployer, so they look as if they were not set.
- */
-async function assertSecretsVisible(context: Context, { name, layer, run }: DeployFile, group: string): Promise<void> {
-  const { deployer: key } = await rightsOf(context)
-  if (key !== undefined)
-    assertMayDeploy(
-      await readAuthority(context),
-      key,
-      { app: name, layer, group, secrets: run.secrets },
-      context.keyFile,
-    )
-}
+type Versions = Readonly<Record<string, Digest>>
 
-/**
- * Returns the version that the current release uses for each secret in the deploy file. Returns undefined if the
- * release lacks any of those secrets.
- */
-async function secretsInUse(
+/** The secrets in `pending` get PENDING_VERSION, as secrets of the file's stack. */
+export async function releaseOf(
   context: Context,
-  { layer, run }: DeployFile,
+  file: DeployFile,
   group: string,
-): Promise<Release['secrets'] | undefined> {
+  pending: ReadonlySet<string> = new Set(),
+): Promise<Release> {
+  const used = [...new Set([...file.run.secrets, ...file.usedSecrets])]
+  const wanted = used.filter(name => !pending.has(name))
+  const { versions, unreachable } = await availableVersions(context, file, group, wanted)
+  const missing = wanted.filter(name => chosenName(file, name, versions) === undefined)
+  const stored = used.map(
+    name => (pending.has(name) ? undefined : chosenName(file, name, versions)) ?? candidatesFor(file, name)[0]!,
+  )
+  await assertMayUse(context, file, group, stored)
+  if (missing.length > 0) throw notFound(file, group, missing, unreachable)
+  const entries = stored.map((name, at) => [name, pending.has(used[at]!) ? PENDING_VERSION : versions[name]!] as const)
+  const more = entries.slice(LIMITS.listedSecrets)
+  // An older fleetd would make a variable of every secret, under its stored name.
+  const isPlain = stored.every(name => file.run.secrets.includes(name))
+  const run = {
+    ...file.written,
+    ...(!isPlain && { secretVariables: file.run.secrets }),
+    ...(more.length > 0 && { moreSecrets: Object.fromEntries(more) }),
+  }
+  const secrets = Object.fromEntries(entries.slice(0, LIMITS.listedSecrets))
+  return checked(releaseSchema, { layer: file.layer, run, secrets, select: file.rollout.select ?? {} })
+}
+
+/** Lists the stored names that may supply a secret, the preferred one first. */
+function candidatesFor({ stack, groupSecrets }: DeployFile, name: string): string[] {
+  if (stack === undefined || name === settings.INGRESS_SECRET) return [name]
+  return [storedSecretName(name, stack), ...((groupSecrets?.includes(name) ?? true) ? [name] : [])]
+}
+
+const chosenName = (file: DeployFile, name: string, versions: Versions): string | undefined =>
+  candidatesFor(file, name).find(stored => Object.hasOwn(versions, stored))
+
+async function availableVersions(
+  context: Context,
+  file: DeployFile,
+  group: string,
+  names: readonly string[],
+): Promise<{ readonly versions: Versions; readonly unreachable: readonly string[] }> {
+  try {
+    return await secretVersions(context, group, names, name => candidatesFor(file, name))
+  } catch (error) {
+    if (toFleetError(error).code !== 'unavailable') throw error
+    const versions = await secretsInUse(context, file, group)
+    if (names.some(name => chosenName(file, name, versions) === undefined)) throw error
+    warn(context, `no host of group ${group} answers, so this deploy reuses the secret versions of the current release`)
+    return { versions, unreachable: [] }
+  }
+}
+
+function notFound(
+  file: DeployFile,
+  group: string,
+  missing: readonly string[],
+  unreachable: readonly string[],
+): FleetError {
+  const names = missing.map(name => candidatesFor(file, name).at(file.groupSecrets?.includes(name) ? -1 : 0)!)
+  const titles = names.map(secretTitle).join(', ')
+  const noStack = file.stack !== undefined && splitSecretName(names[0]!).stack === undefined ? ' --no-stack' : ''
+  const set = `set it with "fleetctl secret set ${secretArguments(names[0]!, group)}${noStack}"`
+  const problem =
+    unreachable.length === 0
+      ? `group ${group} has no secret ${titles}; ${set}`
+      : `no reachable host of group ${group} has the secret ${titles}, but ${listed(unreachable)} did not answer; bring those hosts back or, only if it was never set or is lost, ${set}`
+  return new FleetError('not-found', `${file.placeOf('run', 'secrets')}: ${problem}`)
+}
+
+/**
+ * Throws `refused` if the user is a deployer that may not use these secrets. The daemon hides those from the deployer,
+ * so they look as if they were not set.
+ */
+async function assertMayUse(
+  context: Context,
+  file: DeployFile,
+  group: string,
+  secrets: readonly string[],
+): Promise<void> {
+  const key = secrets.length === 0 ? undefined : (await rightsOf(context)).deployer
+  if (key !== undefined)
+    assertMayDeploy(await readAuthority(context), key, { ...useOfFile(file, group), secrets }, context.keyFile)
+}
+
+/** What a deployer's grant must cover to deploy the file, apart from its secrets. */
+export const useOfFile = (
+  { name, layer, written }: DeployFile,
+  group: string,
+): Parameters<typeof assertMayDeploy>[2] => ({
+  app: name,
+  layer,
+  group,
+  stack: typeof written.stack === 'string' ? written.stack : null,
+  secrets: [],
+})
+
+async function secretsInUse(context: Context, { layer }: DeployFile, group: string): Promise<Versions> {
   const app = await findApp(context, layer, group)
   const current = app && settledTarget(app)
-  const versions = (current && (await manifestOf(context, current.digest)))?.release?.secrets ?? {}
-  const kept = Object.entries(versions).filter(([name]) => run.secrets.includes(name))
-  return kept.length === new Set(run.secrets).size ? Object.fromEntries(kept) : undefined
+  const release = (current && (await manifestOf(context, current.digest)))?.release
+  return release === undefined ? {} : secretsOf(release)
 }

@@ -9,7 +9,6 @@ import {
   LIMITS,
   nearest,
   type RunSettings,
-  secretName,
   serviceName,
   settings,
   storedAppName,
@@ -22,6 +21,7 @@ import { domainProblems } from './domains.ts'
 import { checkVariants, chooseVariant, type Variant, variantsOf } from './environments.ts'
 import { type Interpolated, interpolate, unsetForProgram } from './interpolate.ts'
 import { fullName, networkOf, networkProblems } from './network.ts'
+import { secretsProblem, secretsUsedBy } from './secrets.ts'
 import { portVariableProblems, sharedCheckProblems, startFirstProblems, usesFleetPort } from './start-first.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
@@ -42,10 +42,12 @@ export const deployFileSchema = z
     exclude: patterns,
     include: patterns,
     interpolate: z.boolean().optional(),
+    groupSecrets: settings.secretNames.optional(),
     ...settings.jobFields,
     run: settings.runSchema
       .omit({ envTemplates: true, usesFleetPort: true, order: true, stack: true, preDeploy: true, jobs: true })
-      .extend({ files: settings.writtenFiles, secrets: z.array(secretName).max(LIMITS.releaseSecrets).default([]) })
+      .omit({ secretVariables: true, secretReferences: true, moreSecrets: true })
+      .extend({ files: settings.writtenFiles, secrets: settings.secretNames.default([]) })
       .prefault({}),
     placement: placementSection.optional(),
     rollout: planFileSchema
@@ -116,6 +118,8 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   readonly inheritsDestination: boolean
   /** The `run` section as stored in the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
+  /** Every secret that the file uses: as a variable, in `${secret:NAME}` or as a file. */
+  readonly usedSecrets: readonly string[]
   /** Warnings about values that may be interpreted differently than the author intended. */
   readonly warnings: readonly string[]
   /** Returns the location of a key as `FILE:LINE`. */
@@ -177,6 +181,7 @@ export async function readDeployFile(place: string, environment?: string): Promi
     others: variants.filter(variant => variant !== chosen).map(destinationOf),
     inheritsDestination: inheritsDestination(chosen, base),
     written: writtenOf(chosen),
+    usedSecrets: secretsUsedBy(chosen),
     warnings: yaml.warningsFor(
       { ...(results.get(base) ?? (base.value as object)), environments: parsed },
       chosen.literals,
@@ -193,10 +198,12 @@ type Resolved = Variant & Interpolated
 
 function interpolated(variant: Variant): Resolved {
   const result = interpolate(variant.value, variant.locate)
-  return { ...variant, ...result, problems: [...variant.problems, ...result.problems] }
+  const text = secretsProblem(secretsUsedBy(result))
+  const ofSecrets = text === undefined ? [] : [{ path: variant.locate(['run']), text: `run: ${text}` }]
+  return { ...variant, ...result, problems: [...variant.problems, ...result.problems, ...ofSecrets] }
 }
 
-function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
+function writtenOf({ value, templates, secretsElsewhere }: Resolved): Record<string, unknown> {
   const {
     run: { secrets = [], network: _, ...run } = {},
     preDeploy,
@@ -210,6 +217,7 @@ function writtenOf({ value, templates }: Resolved): Record<string, unknown> {
   const file = value as Parameters<typeof networkOf>[0]
   if (networkOf(file) === 'private') Object.assign(written, { network: 'private' }, file.stack && { stack: file.stack })
   if (rollout?.order === 'start-first') written.order = rollout.order
+  if (secretsElsewhere.size > 0) written.secretReferences = [...secretsElsewhere]
   if (templates.length === 0) return written
   const only = (isTemplate: boolean): object =>
     Object.fromEntries(

@@ -12,8 +12,13 @@ type Part = settings.TemplatePart
 const MAX_NESTING = 32
 
 /** Matches the key paths that are interpolated. String commands are excluded, since their shell expands variables. */
-const INTERPOLATED =
-  /^run\.(env|ports|volumes)\.|(^preDeploy|\.command)\.\d+$|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
+const INTERPOLATED = /^run\.(env|ports|volumes)\.|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
+/** Matches the interpolated paths outside `run.env` that may also hold `${secret:NAME}`. */
+const TAKES_SECRETS =
+  /(^preDeploy|\.command|^run\.entrypoint|\.checks\.\d+\.exec)\.\d+$|^run\.labels\.|^run\.files\.\d+\.content$/
+/** Matches a check's command line, in which only `${secret:NAME}` is replaced. */
+const CHECK_LINE = /\.checks\.\d+\.exec$/
+const isInterpolated = (key: string): boolean => INTERPOLATED.test(key) || TAKES_SECRETS.test(key)
 const SERVICE_PORT = /^run\.services\.[^.]+\.port$/
 /** Matches the command lines, and the sections that hold settings with variables in case one is given as a string. */
 const MAY_HOLD_VARIABLES =
@@ -24,6 +29,9 @@ export interface Interpolated {
   readonly value: unknown
   /** The keys of `run.env` whose values still contain references that the host must expand. */
   readonly templates: readonly string[]
+  /** The secrets that `${secret:NAME}` names in `run.env`, and in other settings. */
+  readonly secretsInEnv: ReadonlySet<string>
+  readonly secretsElsewhere: ReadonlySet<string>
   readonly problems: readonly Finding[]
   /** Warnings about variable references that were not expanded, because the file does not enable interpolation. */
   readonly literals: readonly Finding[]
@@ -34,7 +42,13 @@ class BadReference extends Error {}
 
 /** Expands the variables in an unvalidated deploy file. `locate` maps a key to its YAML path for error messages. */
 export function interpolate(file: unknown, locate: (path: Path) => Path): Interpolated {
-  const found = { templates: [] as string[], problems: [] as Finding[], literals: [] as Finding[] }
+  const found = {
+    templates: [] as string[],
+    problems: [] as Finding[],
+    literals: [] as Finding[],
+    secretsInEnv: new Set<string>(),
+    secretsElsewhere: new Set<string>(),
+  }
   if (!isRecord(file) || file.interpolate === false) return { value: file, ...found }
   const scope = new Scope(file.run)
   const finding = (path: Path, text: string): Finding => ({
@@ -42,18 +56,35 @@ export function interpolate(file: unknown, locate: (path: Path) => Path): Interp
     text: `${locate(path).join('.')}: ${text}`,
   })
 
+  const escaped: { readonly name: string; readonly path: Path }[] = []
+
+  function replaceOutsideEnv(text: string, path: Path): string | number {
+    if (CHECK_LINE.test(path.join('.'))) {
+      for (const name of settings.secretsReferencedIn(text)) found.secretsElsewhere.add(name)
+      return text
+    }
+    const parts = scope.resolve(text)
+    for (const name of secretsAmong(parts)) found.secretsElsewhere.add(name)
+    const literal = parts.map(part => (isReference(part) ? ' ' : part)).join('')
+    for (const name of settings.secretsReferencedIn(literal)) escaped.push({ name, path })
+    return withoutTemplate(parts, path, scope)
+  }
+
   function replace(text: string, path: Path): string | number {
-    if (path[1] !== 'env') return withoutTemplate(scope.resolve(text), path, scope)
+    if (path[1] !== 'env') return replaceOutsideEnv(text, path)
     const name = String(path[2])
     const parts = scope.variable(name)
     if (isPlain(parts)) return plainText(parts)
     found.templates.push(name)
+    for (const secret of secretsAmong(parts)) found.secretsInEnv.add(secret)
     return settings.formatTemplate(parts)
   }
 
   const value = mapTexts(file, [], (text, path, isScript) => {
     if (file.interpolate !== true) {
-      const reference = isScript ? undefined : literalReference(text, scope)
+      const isForShell = isScript || CHECK_LINE.test(path.join('.')) || path.at(-1) === 'content'
+      const reference =
+        text.match(settings.SECRET_REFERENCE)?.[0] ?? (isForShell ? undefined : literalReference(text, scope))
       if (reference !== undefined) found.literals.push(finding(path, literalWarning(reference)))
       return text
     }
@@ -65,8 +96,13 @@ export function interpolate(file: unknown, locate: (path: Path) => Path): Interp
       return text
     }
   })
+  for (const { name, path } of escaped.filter(each => found.secretsElsewhere.has(each.name)))
+    found.problems.push(finding(path, `outside run.env, \${secret:${name}} cannot be both escaped and used`))
   return { value, ...found }
 }
+
+const secretsAmong = (parts: readonly Part[]): string[] =>
+  parts.flatMap(part => (isReference(part) && part.isSecret ? part.name : []))
 
 /** Applies `change` to each value that allows variables. `isScript` is true for the SCRIPT in `[sh, -c, SCRIPT]`. */
 function mapTexts(
@@ -75,7 +111,9 @@ function mapTexts(
   change: (text: string, path: Path, isScript: boolean) => unknown,
   isScript = false,
 ): unknown {
-  if (typeof value === 'string') return INTERPOLATED.test(path.join('.')) ? change(value, path, isScript) : value
+  const key = path.join('.')
+  if (typeof value === 'string')
+    return isInterpolated(key) || CHECK_LINE.test(key) ? change(value, path, isScript) : value
   if (Array.isArray(value)) {
     const script = value.findIndex((item, at) => /^-\w*c$/.test(item) && SHELL.test(value[at - 1])) + 1
     return value.map((item, at) => mapTexts(item, [...path, at], change, script > 0 && at === script))
@@ -92,7 +130,7 @@ export function variableHint(path: Path, value: unknown): string | undefined {
     return /\$\{?FLEET_/.test(value)
       ? 'other FLEET_ variables differ between hosts'
       : 'a variable of run.env is replaced only with "interpolate: true"'
-  if (INTERPOLATED.test(key) || MAY_HOLD_VARIABLES.test(key)) return undefined
+  if (isInterpolated(key) || MAY_HOLD_VARIABLES.test(key)) return undefined
   return 'this setting takes no variables, so write the value itself'
 }
 
@@ -142,13 +180,15 @@ class Scope {
   resolve(text: string, within: readonly string[] = []): Part[] {
     const parts = settings.parseTemplate(text)
     if (parts === undefined)
-      throw new BadReference('expected ${NAME} or ${NAME:-default} after "${"; for a dollar sign, write $$')
+      throw new BadReference(
+        'expected ${NAME}, ${NAME:-default} or ${secret:NAME} after "${"; for a dollar sign, write $$',
+      )
     return parts.flatMap(part => this.counted(isReference(part) ? this.lookUp(part, within) : [part]))
   }
 
   private lookUp(reference: settings.Reference, within: readonly string[]): Part[] {
     const { name, fallback } = reference
-    if (isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
+    if (reference.isSecret || isOfHost(name) || this.isSecret(name) || name === within.at(-1)) return [reference]
     // Inside `run.env`, keep a reference to an unknown variable, since the app may inherit that variable from the host.
     // In other settings, use the reference's default, if any.
     if (!this.env.has(name)) return [within.length === 0 ? (fallback ?? reference) : reference]
@@ -164,30 +204,34 @@ class Scope {
 }
 
 const plainText = (parts: readonly Part[]): string =>
-  parts.map(part => (isReference(part) ? `\${${part.name}}` : part)).join('')
+  parts.map(part => (isReference(part) ? settings.formatReference(part) : part)).join('')
 
 /** Whether the parts can be sent as plain text, in which hosts expand `${FLEET_…}` and nothing else. */
 function isPlain(parts: readonly Part[]): boolean {
   const references = parts.filter(isReference)
   return (
-    references.every(({ name, fallback }) => isOfHost(name) && fallback === undefined) &&
+    references.every(({ name, fallback, isSecret }) => !isSecret && isOfHost(name) && fallback === undefined) &&
     settings.variablesIn(plainText(parts)).length === references.length
   )
 }
 
 /**
- * Renders a setting outside `run.env`. Rejects references to secrets, because these settings are visible in process
- * lists and messages.
+ * Renders a setting outside `run.env`. These settings can show in process lists, so a secret must be asked for with
+ * `${secret:NAME}`, and is never taken from a variable of that name.
  */
-function withoutTemplate(parts: readonly Part[], path: Path, scope: Scope): string | number {
-  const text = plainText(parts)
+function withoutTemplate(all: readonly Part[], path: Path, scope: Scope): string | number {
+  const text = plainText(all)
+  const [secret] = secretsAmong(all)
+  if (secret !== undefined && !TAKES_SECRETS.test(path.join('.')))
+    throw new BadReference(`this setting cannot hold secret ${secret}, because it shows in messages`)
+  const parts = all.map(part => (isReference(part) && part.isSecret ? ' ' : part))
   if (isPlain(parts)) return path.at(-1) === 'port' && /^\d+$/.test(text) ? Number(text) : text
   const name = parts.filter(isReference).find(part => !isOfHost(part.name))?.name
   if (name === undefined)
     throw new BadReference('outside run.env, a ${FLEET_…} variable cannot have a default or be escaped')
   if (scope.isSecret(name))
     throw new BadReference(
-      `secret ${name} can only be used in run.env, because other settings show in process lists and messages`,
+      `secret ${name} can only be used in run.env, because other settings show in process lists and messages${TAKES_SECRETS.test(path.join('.')) ? `; to accept that, write \${secret:${name}}` : ''}`,
     )
   if (scope.defines(name) || settings.INHERITED_VARIABLES.includes(name))
     throw new BadReference(`the host's value of ${name} can only be used in run.env or in a shell command`)
@@ -221,5 +265,5 @@ const literalWarning = (reference: string): string =>
 export const unsetForProgram = (template: string, secrets: readonly string[]): string | undefined =>
   (settings.parseTemplate(template) ?? [])
     .filter(isReference)
-    .filter(({ name, fallback }) => fallback === undefined && !isOfHost(name))
+    .filter(({ name, fallback, isSecret }) => !isSecret && fallback === undefined && !isOfHost(name))
     .find(({ name }) => !secrets.includes(name) && !settings.INHERITED_VARIABLES.includes(name))?.name

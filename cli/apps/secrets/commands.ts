@@ -4,31 +4,41 @@ import { ENV, withEnv } from '../env-flag.ts'
 
 const GROUP: Flag = {
   flags: '--group <group>',
-  help: "the secret's group (default: the group in ./deploy.yaml, or the fleet's only group)",
+  help: "the secret's group (default: the group in ./deploy.yaml or the Compose file, or the only group)",
 }
+
+const STACK: readonly Flag[] = [
+  { flags: '--stack <stack>', help: "a stack's own secret (default: the Compose project in this directory)" },
+  { flags: '--no-stack', help: "the group's secret, even in the directory of a Compose project" },
+]
+
+const HOSTS: readonly Flag[] = [
+  {
+    flags: '--allow-host <node>',
+    help: 'also give the secret to a host that was invited without --group (repeatable)',
+    parse: collect,
+  },
+  {
+    flags: '--drop-host <node>',
+    help: "revoke a host's --allow-host access for this and later versions of the secret (repeatable)",
+    parse: collect,
+  },
+]
 
 export const SECRET: Group = {
   name: 'secret',
-  summary: 'Manage the secrets of a group',
+  summary: 'Manage the secrets of a group and its stacks',
   commands: [
     {
       usage: 'set <name>',
       summary: 'Set a secret from standard input or a file. The next deploy rolls it out',
       flags: [
         GROUP,
+        ...STACK,
         ENV,
         { flags: '--from-file <file>', help: 'read the value from this file' },
         { flags: '--raw', help: 'keep a byte order mark and a trailing newline, and allow an empty value' },
-        {
-          flags: '--allow-host <node>',
-          help: 'also give the secret to a host that was invited without --group (repeatable)',
-          parse: collect,
-        },
-        {
-          flags: '--drop-host <node>',
-          help: "revoke a host's --allow-host access for this and later versions of the secret (repeatable)",
-          parse: collect,
-        },
+        ...HOSTS,
       ],
       example: `fleetctl secret set DATABASE_URL --group web
     asks for the value without showing it
@@ -38,14 +48,19 @@ export const SECRET: Group = {
     {
       usage: 'list',
       summary: 'List the names and versions of secrets, without their values',
-      flags: [GROUP, ENV],
+      flags: [
+        GROUP,
+        { flags: '--stack <stack>', help: "list only this stack's secrets" },
+        { flags: '--no-stack', help: "list only the group's secrets" },
+        ENV,
+      ],
       example: 'fleetctl secret list --group web',
       load: async () => withEnv((await import('./index.ts')).list, { takesApp: false }),
     },
     {
       usage: 'rm <name>',
       summary: 'Delete a secret and all its versions, unless a current release uses it',
-      flags: [GROUP, ENV],
+      flags: [GROUP, ...STACK, ENV],
       example: 'fleetctl secret rm OLD_TOKEN --group web',
       load: async () => withEnv((await import('./index.ts')).remove, { takesApp: false }),
     },

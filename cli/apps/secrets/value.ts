@@ -55,7 +55,17 @@ export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
   return value
 }
 
-function decodeText(bytes: Uint8Array, isRaw: boolean): string {
+/** Throws `bad-input` if a value cannot be a secret. `subject` says whose it is. */
+export function assertStorable(value: string, subject: string): void {
+  const problem = value.includes('\0')
+    ? notText()
+    : Buffer.byteLength(value) > LIMITS.secretValue
+      ? tooLarge()
+      : undefined
+  if (problem !== undefined) throw new FleetError('bad-input', `${subject}: ${problem.message}`)
+}
+
+export function decodeText(bytes: Uint8Array, isRaw: boolean): string {
   // Detect UTF-16 by its byte order mark, because Windows PowerShell writes redirected output in that encoding.
   const mark = isRaw ? '' : Buffer.from(bytes.subarray(0, 2)).toString('hex')
   const encoding = mark === 'fffe' ? 'utf-16le' : mark === 'feff' ? 'utf-16be' : 'utf-8'

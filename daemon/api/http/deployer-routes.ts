@@ -1,4 +1,4 @@
-import { explanationText, ORDER, PLAN } from '../../../protocol/index.ts'
+import { explanationText, ORDER, PLAN, SECRET, SECRET_COMPARISON } from '../../../protocol/index.ts'
 import {
   assertOwnRelease,
   assertOwnSource,
@@ -168,6 +168,16 @@ const APPS: DeployerRoutes = {
     const answer = await all['GET /v1/secrets/:group'](received, signal)
     return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
   },
+  ...guarded('GET /v1/secrets/:group/:name/draft', ({ scope }, { params: { group, name } }) =>
+    scope.demand({ group, secrets: [name] }),
+  ),
+  ...guarded('POST /v1/secrets/:group', (delegation, { body }, signal) =>
+    assertSigner(delegation, SECRET, body.statement, signal),
+  ),
+  ...guarded('POST /v1/secrets/:group/compare', (delegation, { params, body }, signal) => {
+    delegation.scope.demand(params)
+    return assertSigner(delegation, SECRET_COMPARISON, body.statement, signal)
+  }),
   ...guarded('GET /v1/jobs/:group/:app', ({ scope }, { params }) => scope.demand(params)),
   'GET /v1/logs/:group/:app': ({ all, scope }, received, update, signal) =>
     whileAllowed(

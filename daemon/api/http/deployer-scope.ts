@@ -1,11 +1,14 @@
 import {
   covers,
   type Deployer,
+  describeGrant,
   FleetError,
   type Manifest,
   type MemberView,
   type PublicKey,
   type RolloutStatusView,
+  secretTitle,
+  stackUse,
   type Use,
 } from '../../../protocol/index.ts'
 import type { Deployers } from './deployer.ts'
@@ -52,10 +55,11 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
     demand(use) {
       if (allows(use)) return
       const app = use.app ?? use.layer
-      throw refusal([app && `app ${app}`, use.group && `group ${use.group}`].filter(Boolean).join(' in '))
+      const secrets = use.secrets?.map(name => `secret ${secretTitle(name)}`).join(', ')
+      throw refusal([secrets, app && `app ${app}`, use.group && `group ${use.group}`].filter(Boolean).join(' in '))
     },
     demandImage({ name, release }) {
-      if (!allows({ app: name, layer: release?.layer ?? name })) throw refusal('this image')
+      if (!allows({ app: name, layer: release?.layer ?? name, ...stackUse({ release }) })) throw refusal('this image')
     },
     status({ cause, missingImage, ...status }) {
       const isOwn = ownsGeneration(status.group, status.generation)
@@ -76,6 +80,4 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
 }
 
 const describe = (grants: readonly Deployer[]): string =>
-  grants.length === 0
-    ? 'the key was removed from the policy'
-    : `it may deploy ${grants.map(({ apps, groups }) => `${apps.join(', ')} to ${groups.join(', ')}`).join('; ')}`
+  grants.length === 0 ? 'the key was removed from the policy' : `it may deploy ${grants.map(describeGrant).join('; ')}`

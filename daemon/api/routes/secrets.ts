@@ -7,10 +7,12 @@ import {
   type Secret,
   type SecretView,
   type Statement,
+  secretsOf,
+  secretTitle,
 } from '../../../protocol/index.ts'
 import { type App, appsOf, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { isByOperator, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import { isTrusted, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
 import { declaredBy } from '../../rollout/ingress/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -59,7 +61,7 @@ async function usageOf(
       const manifest = await appPeers.manifest(use.image, signal)
       const release = manifest?.release
       const isCertificate = release && declaredBy(release).domains.some(({ certificate }) => certificate === name)
-      return { ...use, isKnown: manifest !== undefined, version: release?.secrets[name], isCertificate }
+      return { ...use, isKnown: manifest !== undefined, version: release && secretsOf(release)[name], isCertificate }
     }),
   )
   const users = releases.filter(({ version }) => typeof version === 'string')
@@ -80,12 +82,12 @@ async function assertUnused(deps: ServerDeps, secret: Secret, signal: AbortSigna
   if (apps.length > 0)
     throw new FleetError(
       'conflict',
-      `cannot remove secret ${secret.name}: it is used by the current release of ${apps.join(', ')}; first deploy a release without it, or undeploy the app`,
+      `cannot remove secret ${secretTitle(secret.name)}: it is used by the current release of ${apps.join(', ')}; first deploy a release without it, or undeploy the app`,
     )
   if (lookupError !== undefined)
     throw new FleetError(
       lookupError.code,
-      `cannot tell whether a release uses secret ${secret.name}: ${lookupError.message}; try again when the group's hosts are reachable`,
+      `cannot tell whether a release uses secret ${secretTitle(secret.name)}: ${lookupError.message}; try again when the group's hosts are reachable`,
     )
 }
 
@@ -99,7 +101,7 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
     version: statement.id,
     setAt: statement.clock,
     setBy: statement.signers,
-    trusted: isByOperator(trust.demand(), statement),
+    trusted: isTrusted(trust.demand(), statement),
     hosts: statement.body.hosts.map(node => ({ node, name: nameOf(node) })),
   })
 
@@ -123,9 +125,9 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
         usageOf(deps, { group, name }, signal),
       ])
       const current = newest.get(name)
-      // Reuse the secret's host list only if a current operator signed it. fleetctl re-signs the list without review,
+      // Reuse the secret's host list only if a current key signed it. fleetctl re-signs the list without review,
       // so a former operator could otherwise add a host to it.
-      const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : undefined
+      const hosts = current !== undefined && isTrusted(authority, current) ? current.body.hosts : undefined
       const isSet = current !== undefined && current.body.payload !== null
       return {
         isSet,
@@ -135,6 +137,10 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
         keep: versionsToKeep(current, { versions, isComplete: lookupError === undefined }),
       }
     },
+
+    'POST /v1/secrets/:group/compare': async ({ params, body }, signal) => ({
+      matches: await host.secrets.compare(params.group, body.statement, signal),
+    }),
 
     async 'POST /v1/secrets/:group'({ params: { group }, body }, signal) {
       const authority = trust.demand()

@@ -45,6 +45,8 @@ export interface ProgramHost {
     /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
     resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
     redact(text: string): string
+    /** Has this host redact these secrets of a stack from now on. Absent in standby, which redacts them all. */
+    conceal?(storedNames: readonly string[]): Promise<void>
   }
 }
 
@@ -84,7 +86,7 @@ export interface PortLimits {
 export interface ProgramInstance {
   readonly image: Digest
   readonly slot: string
-  /** The run settings, with variables expanded for this host. */
+  /** The run settings, with variables expanded for this host. They may hold secrets. */
   readonly run: RunSettings
   readonly fromRelease: boolean
   /** Absent for a one-off command. */
@@ -93,6 +95,8 @@ export interface ProgramInstance {
   readonly attached?: Attached | undefined
   /** `run.env`, the secrets and the FLEET_ variables. */
   readonly env: Readonly<Record<string, string>>
+  /** All of the release's secrets, by the names that its settings use. */
+  readonly secrets?: Readonly<Record<string, string>>
 }
 
 export interface RuntimeInit {

@@ -1,4 +1,4 @@
-import { type Digest, FleetError, settings } from '../../../protocol/index.ts'
+import { type Digest, FleetError, settings, splitSecretName } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container/container-runtime.ts'
 import { FREE_PORTS } from './free-ports.ts'
 import { ingressSecretIn, ingressSecretOf } from './ingress.ts'
@@ -8,6 +8,7 @@ import type { Colour } from './process/colours.ts'
 import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit, Variables } from './runtime.ts'
 import { fillTemplates, inheritedByContainer, inheritedByProgram } from './variables/env-templates.ts'
+import { withSecrets } from './variables/secret-references.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 
 /** Selects the runtime for a layer's workload, and prepares the workload to run on this host. */
@@ -31,6 +32,11 @@ export interface RuntimePlacement {
   /** The instance whose private address the workload gets. The default is blue. */
   readonly colour?: Colour
 }
+
+const plainName = (stored: string): string => splitSecretName(stored).name
+
+const variablesAmong = (secrets: Variables, { secretVariables }: Workload['run']): Variables =>
+  Object.fromEntries(Object.entries(secrets).filter(([name]) => secretVariables?.includes(name) ?? true))
 
 export function createRuntimes(init: RuntimeInit): Runtimes {
   const { host, layer } = init
@@ -60,7 +66,9 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
 
   /** The ingress gets what it needs in files, and not the secret from which all of its group's keys follow. */
   async function secretsFor({ run, secrets }: Workload, signal: AbortSignal): Promise<Record<string, string>> {
-    const all = await host.secrets.resolve(secrets, signal)
+    const stored = await host.secrets.resolve(secrets, signal)
+    await host.secrets.conceal?.(Object.keys(stored).filter(name => !run.unredacted?.includes(plainName(name))))
+    const all = Object.fromEntries(Object.entries(stored).map(([name, value]) => [plainName(name), value]))
     if (run.ingress === undefined) return all
     ingressSecretIn(all)
     const { [settings.INGRESS_SECRET]: _, ...others } = all
@@ -85,8 +93,10 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
       if (runtime === 'process') {
         // Validate the templates, using empty strings for values that are not known yet. Templates for a container
         // depend on the container image, so those are validated later, before the flip.
-        const later = [...settings.HOST_VARIABLES, ...Object.keys(secrets)].map(name => [name, ''])
-        fillTemplates(run, { ...inheritedByProgram(''), ...variables, ...Object.fromEntries(later) })
+        const blank = (names: readonly string[]): Variables => Object.fromEntries(names.map(name => [name, '']))
+        const later = blank(Object.keys(secrets).map(plainName))
+        const known = { ...inheritedByProgram(''), ...variables, ...blank(settings.HOST_VARIABLES) }
+        fillTemplates(run, { ...known, ...variablesAmong(later, run) }, later)
       }
       // Any port will do, since the real one is chosen at each start.
       const expanded = expandRun(run, { FLEET_PORT: `${FREE_PORTS.first}`, ...variables })
@@ -113,15 +123,17 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
         ...(attached && { FLEET_PRIVATE_ADDRESS: attached.address }),
         ...(template.ingress && { FLEET_INGRESS: host.ingress.path }),
       }
-      const expanded = expandRun(template, { ...ofHost, ...variables })
+      const secrets = await secretsFor(workload, signal)
+      const expanded = withSecrets({ run: expandRun(template, { ...ofHost, ...variables }), secrets })
       const run = attached?.runtime === 'container' ? checkingContainer(expanded, attached.address) : expanded
-      const overriding = { ...(await secretsFor(workload, signal)), ...variables }
+      const overriding = { ...variablesAmong(secrets, run), ...variables }
       const filled =
-        run.envTemplates && fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding })
+        run.envTemplates &&
+        fillTemplates(run, { ...(await inherited(runtime, slot)), ...ofHost, ...overriding }, secrets)
       // Do not add the expanded templates to `run.env`. They may contain secrets, and the container runtime treats the
       // values in `run.env` as safe to put on a command line.
       const env = { ...ofHost, ...run.env, ...filled, ...overriding }
-      return { image, slot, run, fromRelease, env, attached }
+      return { image, slot, run, fromRelease, env, secrets, attached }
     },
   }
 }

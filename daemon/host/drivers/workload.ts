@@ -5,6 +5,7 @@ import {
   type Release,
   type RunSettings,
   runSettingsOf,
+  secretsOf,
   settings,
 } from '../../../protocol/index.ts'
 import type { ContainerConfig, ProcessConfig } from './config.ts'
@@ -14,7 +15,7 @@ export interface Workload {
   /** How the image is run. `nothing` means that the app was undeployed. */
   readonly runtime: 'process' | 'container' | 'nothing'
   readonly run: RunSettings
-  /** The version of each secret. */
+  /** The version of each secret, by its stored name. */
   readonly secrets: Readonly<Record<string, Digest>>
   readonly fromRelease: boolean
   /** Set if the host runs the program as the app's own user, whatever `run.user` asks for. */
@@ -27,7 +28,8 @@ export const DEFAULT_RUN: RunSettings = settings.runSchema.parse({})
 
 /** Converts a release to a workload. Throws `refused` for run settings that this version does not understand. */
 export function releaseWorkload(kind: Manifest['kind'], release: Release): Workload {
-  const { secrets, undeploy } = release
+  const { undeploy } = release
+  const secrets = secretsOf(release)
   if (undeploy !== undefined)
     return { runtime: 'nothing', run: DEFAULT_RUN, secrets, fromRelease: true, purge: undeploy === 'purge' }
   return { runtime: kind === 'oci' ? 'container' : 'process', run: runSettingsOf(release), secrets, fromRelease: true }

@@ -4,8 +4,8 @@ import {
   assertNotFromTheFuture,
   FleetError,
   type Millis,
+  maySignSecret,
   open,
-  type Policy,
   SECRET,
   SECRET_SALT_BYTES,
   type Secret,
@@ -19,24 +19,22 @@ export interface SecretEntry {
   readonly payload: Uint8Array | null
 }
 
-const isSignedUnder = ({ operators }: Policy, { signers }: Statement<Secret>): boolean =>
-  signers.some(key => operators.includes(key))
-
-export const isByOperator = ({ policy }: Authority, statement: Statement<Secret>): boolean =>
-  isSignedUnder(policy, statement)
+/** Whether the current policy allows the statement's signer to make it. */
+export const isTrusted = ({ policy }: Authority, statement: Statement<Secret>): boolean =>
+  maySignSecret(policy, statement)
 
 const notByOperator = (): FleetError =>
   new FleetError(
     'unauthorized',
-    'the secret is not signed by an operator of this fleet; specify an operator key with --key',
+    'the secret is not signed by an operator of this fleet, or by a deployer of its stack within its grant; specify an operator key with --key',
   )
 
 /**
- * Whether an operator signed the statement. A former operator's statement is valid if it is dated before that
- * operator's removal, because releases may still need the secret.
+ * Whether an operator or the stack's deployer signed the statement. A removed key's statement is valid if it is dated
+ * before the removal, because releases may still need the secret.
  */
 export function isAuthorized({ chain }: Authority, statement: Statement<Secret>): boolean {
-  const last = chain.findLastIndex(({ body }) => isSignedUnder(body, statement))
+  const last = chain.findLastIndex(({ body }) => maySignSecret(body, statement))
   return last >= 0 && statement.clock <= (chain[last + 1]?.clock ?? Infinity)
 }
 
@@ -62,7 +60,7 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
   return { statement, payload: new Uint8Array(payload) }
 }
 
-/** Verifies a newly submitted entry. Only an operator of the current policy may sign one. */
+/** Verifies a newly submitted entry. Only a key of the current policy may sign one. */
 export function openNewEntry(
   authority: Authority,
   bytes: Uint8Array,
@@ -70,7 +68,7 @@ export function openNewEntry(
   now: Millis,
 ): SecretEntry {
   const statement = openStatement(authority, bytes)
-  if (!isByOperator(authority, statement)) throw notByOperator()
+  if (!isTrusted(authority, statement)) throw notByOperator()
   assertNotFromTheFuture(statement, now)
   return entryOf(statement, payload)
 }

@@ -5,6 +5,7 @@ import {
   FleetError,
   idOf,
   type NodeId,
+  secretTitle,
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Audit, NewAuditEntry } from '../../cluster/audit/index.ts'
@@ -29,7 +30,7 @@ export function auditNote({ statement: { id, body, signers }, payload }: SecretE
     kind: 'secret',
     subject: body.group,
     by: signers.join(' ').slice(0, 512),
-    text: `secret ${body.name} of group ${body.group} was ${payload === null ? 'removed' : 'set'}`,
+    text: `secret ${secretTitle(body.name)} of group ${body.group} was ${payload === null ? 'removed' : 'set'}`,
     detail: { secret: body.name, version: id },
   }
 }
@@ -51,7 +52,7 @@ export class Holder {
     if (!(await this.store(entry)))
       throw new FleetError(
         'conflict',
-        `cannot store this change because secret ${entry.statement.body.name} was removed with a later timestamp than the change; run the command again to get a new timestamp`,
+        `cannot store this change because secret ${secretTitle(entry.statement.body.name)} was removed with a later timestamp than the change; run the command again to get a new timestamp`,
       )
   }
 
@@ -76,7 +77,7 @@ export class Holder {
         await this.store(entry)
       } catch (error) {
         // Skip a rejected entry, so that it does not block the remaining entries.
-        if (isPinned || !['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
+        if (isPinned || !['unauthorized', 'refused', 'too-large'].includes(toFleetError(error).code)) throw error
         log.warn({ err: error, peer }, 'rejected a secret from a peer')
       }
     }
@@ -92,15 +93,17 @@ export class Holder {
    * the change was signed.
    */
   private async store(entry: SecretEntry): Promise<boolean> {
-    const { store, peers, group, audit, onStored } = this.init
+    const { store, peers, trust, group, audit, onStored } = this.init
     const { body } = entry.statement
     const concernsUs = body.group === group() || store.history(body).length > 0
     if (!concernsUs || !peers.ownAdmission()(entry.statement))
       throw new FleetError(
         'unauthorized',
-        `this host is not authorized to hold secret ${body.name} of group ${body.group}`,
+        `this host is not authorized to hold secret ${secretTitle(body.name)} of group ${body.group}`,
       )
-    const outcome = await store.add(entry)
+    const { signers } = entry.statement
+    const isByOperator = trust.demand().chain.some(({ body }) => signers.some(key => body.operators.includes(key)))
+    const outcome = await store.add(entry, !isByOperator)
     if (outcome === 'stored') {
       audit.note(auditNote(entry))
       onStored(entry)

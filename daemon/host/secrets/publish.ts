@@ -6,6 +6,7 @@ import {
   isReachable,
   LIMITS,
   type SecretDelivery,
+  secretTitle,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
@@ -55,7 +56,7 @@ export async function publish(
   const causes = deliveries.slice(0, MAX_NAMED).map(delivery => causeOf(delivery, group))
   throw new FleetError(
     deliveries.some(({ outcome }) => outcome === 'unreachable' || outcome === 'failed') ? 'unavailable' : 'refused',
-    `no host stored secret ${name}: ${causes.join('; ') || `group ${group} has no members`}`,
+    `no host stored secret ${secretTitle(name)}: ${causes.join('; ') || `group ${group} has no members`}`,
   )
 }
 

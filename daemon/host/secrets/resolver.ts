@@ -4,6 +4,8 @@ import {
   type NodeId,
   type Secret,
   type Statement,
+  secretArguments,
+  secretTitle,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
@@ -58,7 +60,7 @@ export class Resolver {
     if (body.name === name && isForUs) return textOf(entry.payload)
     throw new FleetError(
       'refused',
-      `the release needs secret ${name} of group ${group()}, but refers to secret ${body.name} of group ${body.group}; deploy the app again for group ${group()}`,
+      `the release needs secret ${secretTitle(name)} of group ${group()}, but refers to secret ${secretTitle(body.name)} of group ${body.group}; deploy the app again for group ${group()}`,
     )
   }
 
@@ -103,7 +105,7 @@ export class Resolver {
     if (search.isWithheld)
       return new FleetError(
         'unauthorized',
-        `this host is not authorized to hold ${title}: it did not join with an invite for group ${group}; run "fleetctl secret set ${name} --group ${group} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
+        `this host is not authorized to hold ${title}: it did not join with an invite for group ${group}; run "fleetctl secret set ${secretArguments(name, group)} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
       )
     const { newest, unreachable } = await catalog.read(group, name, signal)
     const current = newest.get(name)
@@ -132,10 +134,11 @@ export class Resolver {
   private advice(name: string, version: Digest, current: Statement<Secret> | undefined): string {
     return isReplaced(version, current)
       ? "deploy the app again to use the secret's current value"
-      : `run "fleetctl secret set ${name} --group ${this.init.group()}" and deploy again`
+      : `run "fleetctl secret set ${secretArguments(name, this.init.group())}" and deploy again`
   }
 }
 
-const titleOf = (name: string, version: Digest): string => `secret ${name} (version ${version.slice(0, 12)})`
+const titleOf = (name: string, version: Digest): string =>
+  `secret ${secretTitle(name)} (version ${version.slice(0, 12)})`
 const isReplaced = (version: Digest, current: Statement<Secret> | undefined): boolean =>
   current !== undefined && current.id !== version && !isRemoval(current)

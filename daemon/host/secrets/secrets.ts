@@ -1,13 +1,14 @@
 import type { Logger } from 'pino'
-import type { Digest, NodeId, SecretDelivery } from '../../../protocol/index.ts'
+import type { Digest, NodeId, SecretDelivery, SecretMatches } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import { type Catalog, CatalogReader } from './catalog.ts'
+import { Comparer } from './compare.ts'
+import { openConcealed } from './concealed.ts'
 import { type SecretEntry, textOf } from './entry.ts'
 import { auditNote, Holder } from './holder.ts'
 import { type PeersInit, SecretPeers } from './peers.ts'
 import { publish } from './publish.ts'
-import { Redactor } from './redact.ts'
 import { Resolver } from './resolver.ts'
 import { SecretStore } from './store.ts'
 import { Sync } from './sync.ts'
@@ -18,8 +19,11 @@ export interface Secrets {
   resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
   /** Returns the value of one of this group's secrets, if it is on this host. The default is its newest version. */
   stored(name: string, version?: Digest): string | undefined
-  /** Masks in `text` every secret value that this host holds. */
+  /** Masks in `text` every secret of the group that this host holds, and those of stacks that were concealed. */
   readonly redact: (text: string) => string
+  conceal(storedNames: readonly string[]): Promise<void>
+  /** Answers a signed SECRET_COMPARISON, with the help of the group's hosts. */
+  compare(group: string, statement: Uint8Array, signal: AbortSignal): Promise<SecretMatches>
   /** Asks a group's hosts for the metadata of all its secrets, or only of the secret `name`. */
   catalog(group: string, name: string | null, signal: AbortSignal): Promise<Catalog>
   /**
@@ -45,16 +49,13 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
   const authority = trust.authority()
   if (authority !== undefined) await store.load(authority)
 
-  const redactor = new Redactor()
-  const onStored = ({ payload }: SecretEntry): void => {
-    if (payload !== null) redactor.add(textOf(payload))
-  }
-  store.all().forEach(onStored)
+  const { redact, conceal, onStored } = await openConcealed(dataDir, store, log)
 
   let isOnline = false
   const peers = new SecretPeers(init)
   const holder = new Holder({ store, peers, trust, audit, group, now, log, onStored })
   const catalog = new CatalogReader({ store, peers, trust, group })
+  const comparer = new Comparer({ store, peers, catalog, trust })
   const sync = new Sync({ store, peers, holder, group, log })
   const resolver = new Resolver({ dataDir, store, peers, holder, catalog, group, isOnline: () => isOnline })
 
@@ -64,7 +65,9 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
       const { statement, payload } = (version && store.get(version)) ?? {}
       return payload && statement?.body.name === name && statement.body.group === group() ? textOf(payload) : undefined
     },
-    redact: text => redactor.redact(text),
+    redact,
+    conceal,
+    compare: (ofGroup, statement, signal) => comparer.compare(ofGroup, statement, signal),
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {
       const deliveries = await publish({ peers, holder }, entry, signal)

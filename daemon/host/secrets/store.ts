@@ -11,10 +11,11 @@ import {
   SECRET,
   type Secret,
   type Statement,
+  splitSecretName,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { type DamageLog, diskError, LAYERS, syncDirectory, writeDurably } from '../../base/state/index.ts'
-import { PINNED_SETTINGS, readPins } from '../drivers/index.ts'
+import { PINNED_SETTINGS, readPins, type Workload } from '../drivers/index.ts'
 import { entryOf, type SecretEntry, sizeOf } from './entry.ts'
 import { isRemoval, retentionIn } from './versions.ts'
 import { STORE } from './wire.ts'
@@ -92,9 +93,9 @@ export class SecretStore {
 
   /**
    * Stores an entry durably and deletes the entries that it supersedes. Returns `removed` if the secret was removed
-   * after this entry was signed.
+   * after this entry was signed. Set `isDelegated` for a deployer's entry, which gets only part of the store.
    */
-  add(entry: SecretEntry): Promise<'stored' | 'known' | 'removed'> {
+  add(entry: SecretEntry, isDelegated = false): Promise<'stored' | 'known' | 'removed'> {
     const { statement } = entry
     return this.inTurn(async () => {
       if (this.entries.has(statement.id)) return 'known'
@@ -102,6 +103,7 @@ export class SecretStore {
       if (retentionIn(history)(statement) === 'removed') return 'removed'
       // Skip the capacity check when removing a stored secret, so that a full store can still be emptied.
       if (!isRemoval(statement) || history.length === 1) this.assertRoom(entry)
+      if (isDelegated) this.assertRoomForStack(entry)
       await this.write(entry)
       this.entries.set(statement.id, entry)
       await this.prune(history, statement)
@@ -120,6 +122,18 @@ export class SecretStore {
     throw new FleetError(
       'too-large',
       `the secret store is full: a host stores at most ${LIMITS.storedSecrets} versions of secrets and ${LIMITS.storedSecretBytes >> 20} MiB in total; remove unused secrets with "fleetctl secret rm"`,
+    )
+  }
+
+  /** Keeps a stack's deployer from filling the store, which would stop everyone else from setting secrets. */
+  private assertRoomForStack(entry: SecretEntry): void {
+    const stackOf = ({ statement }: SecretEntry): string | undefined => splitSecretName(statement.body.name).stack
+    const own = [...this.all().filter(each => stackOf(each) === stackOf(entry)), entry]
+    const bytes = own.reduce((sum, each) => sum + sizeOf(each), 0)
+    if (own.length <= LIMITS.stackSecrets && bytes <= LIMITS.stackSecretBytes) return
+    throw new FleetError(
+      'too-large',
+      `stack ${stackOf(entry)} has too many secrets: its deployer may store at most ${LIMITS.stackSecrets} versions and ${LIMITS.stackSecretBytes >> 20} MiB; have an operator remove unused ones with "fleetctl secret rm"`,
     )
   }
 
@@ -154,11 +168,13 @@ export class SecretStore {
 }
 
 /** The versions of secrets that the releases in this host's slots use. */
-export async function versionsInSlots(dataDir: string): Promise<Set<Digest>> {
+export const versionsInSlots = async (dataDir: string): Promise<Set<Digest>> =>
+  new Set((await workloadsInSlots(dataDir)).flatMap(({ secrets }) => Object.values(secrets)))
+
+export async function workloadsInSlots(dataDir: string): Promise<Workload[]> {
   const root = join(dataDir, LAYERS)
-  const versions = new Set<Digest>()
+  const workloads: Workload[] = []
   for (const layer of await readdir(root).catch(() => []))
-    for (const { workload } of (await readPins(join(root, layer, PINNED_SETTINGS))).values())
-      for (const version of Object.values(workload.secrets)) versions.add(version)
-  return versions
+    for (const { workload } of (await readPins(join(root, layer, PINNED_SETTINGS))).values()) workloads.push(workload)
+  return workloads
 }

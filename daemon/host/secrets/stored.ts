@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Authority, FleetError } from '../../../protocol/index.ts'
+import { type Authority, FleetError, secretTitle } from '../../../protocol/index.ts'
 import { textOf } from './entry.ts'
 import { Redactor } from './redact.ts'
 import type { Secrets } from './secrets.ts'
@@ -23,7 +23,7 @@ export async function openStoredSecrets(
         if (entry?.payload != null && entry.statement.body.name === name) return [name, textOf(entry.payload)]
         throw new FleetError(
           'unavailable',
-          `secret ${name} is not on this host's disk, and cannot be fetched while the daemon is disconnected from its fleet`,
+          `secret ${secretTitle(name)} is not on this host's disk, and cannot be fetched while the daemon is disconnected from its fleet`,
         )
       })
       return Object.fromEntries(values)

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
+import { fields, LIMITS, MAX_SECRET_PAYLOAD, secretMatches, secretName } from '../../../protocol/index.ts'
 import { type Codec, defineRpc, message } from '../../network/rpc/define.ts'
 
 /**
@@ -55,6 +55,12 @@ export const CERTIFICATE = defineRpc('secret-certificate', {
 export const STORE = defineRpc('secret-store', {
   request: secretMessage(packedEntry),
   response: secretMessage(z.null()),
+})
+
+/** Compares the receiver's secrets with the guesses in a signed SECRET_COMPARISON. */
+export const COMPARE = defineRpc('secret-compare', {
+  request: secretMessage(fields.bytes(LIMITS.secretComparison)),
+  response: secretMessage(secretMatches),
 })
 
 /** Returns as many leading items as fit in one response. */

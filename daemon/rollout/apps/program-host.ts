@@ -15,7 +15,7 @@ export function createProgramHost(init: {
   readonly config: HostConfig
   readonly labels: () => Promise<NodeLabels>
   readonly images: Pick<Images, 'get'>
-  readonly secrets: Pick<Secrets, 'resolve' | 'redact'>
+  readonly secrets: Pick<Secrets, 'resolve' | 'redact'> & Partial<Pick<Secrets, 'conceal'>>
 }): ProgramHost {
   const { config, images, secrets } = init
   return {

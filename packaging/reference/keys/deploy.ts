@@ -78,6 +78,8 @@ const RUN: Notes = {
   },
   secrets:
     'The names of the secrets that the program gets as environment variables. Store each with `fleetctl secret set NAME`. A name cannot be in `env` too.',
+  unredacted:
+    "Secrets of the app's stack that are mere settings, such as `production`. Logs show them, unless another app on the host uses them as secrets.",
   services: {
     text: `Up to ${LIMITS.services} services that are announced as \`NAME.service.GROUP.fleet\` while the app is healthy. A name has at most 63 lower-case letters, digits and dashes.`,
     keys: {
@@ -132,8 +134,12 @@ const FILE: Notes = {
   include:
     "Patterns for files to deploy although they would be left out. A `.env` file must be named itself, as in `api/.env`. A fleet's private key is never deployed.",
   interpolate: {
-    text: 'With `true`, `${NAME}`, `$NAME` and `${NAME:-default}` refer to `run.env`, and `$$` is a dollar sign. This works in `env`, a command that is a list, `http` and `tcp` checks, `ports`, `volumes` and the `port` of a service. In `env` they may also name a secret, or an inherited variable such as `PATH`. With `false`, only `${FLEET_…}` is replaced.',
+    text: 'With `true`, `${NAME}`, `$NAME` and `${NAME:-default}` refer to `run.env`, and `$$` is a dollar sign. This works in `env`, a command that is a list, `http` and `tcp` checks, `ports`, `volumes` and the `port` of a service. In `env` they may also name a secret, or an inherited variable such as `PATH`. `${secret:NAME}` [inserts a secret](../guides/secrets.md#a-secret-inside-a-setting). With `false`, only `${FLEET_…}` is replaced.',
     default: '`false`, with a warning for other references',
+  },
+  groupSecrets: {
+    text: 'With a `stack`: the only secrets that the app may take from the group if its [stack](../guides/secrets.md#secrets-of-a-stack) has none of that name.',
+    default: 'any',
   },
   preDeploy: {
     text: 'A command, such as a migration, that runs once in the new release before any host takes it. If it fails, no host changes. Rollbacks, restarts and scaling do not run it.',

@@ -19,15 +19,25 @@ export async function inheritedByContainer(slot: string): Promise<Values> {
 }
 
 /** Expands `run.envTemplates`. Throws `refused` on failure, without quoting any value, since values may be secrets. */
-export function fillTemplates({ envTemplates = {} }: RunSettings, values: Values): Record<string, string> {
-  return Object.fromEntries(Object.entries(envTemplates).map(([name, text]) => [name, fill(name, text, values)]))
+export function fillTemplates(
+  { envTemplates = {} }: RunSettings,
+  values: Values,
+  secrets: Values = {},
+): Record<string, string> {
+  return Object.fromEntries(
+    Object.entries(envTemplates).map(([name, text]) => [name, fill(name, text, values, secrets)]),
+  )
 }
 
-function fill(variable: string, template: string, values: Values): string {
+function fill(variable: string, template: string, values: Values, secrets: Values): string {
   const refuse = (why: string): never => {
     throw new FleetError('refused', `cannot set the variable ${variable}: ${why}`)
   }
-  const lookUp = ({ name, fallback }: settings.Reference): string => {
+  const lookUp = ({ name, fallback, isSecret }: settings.Reference): string => {
+    if (isSecret)
+      return Object.hasOwn(secrets, name)
+        ? secrets[name]!
+        : refuse(`the release has no secret ${name}; deploy it again`)
     const value = Object.hasOwn(values, name) ? values[name] : undefined
     return (
       (value || (fallback ?? value)) ??

@@ -111,7 +111,7 @@ test.each([
   [{ command: ['serve', '$HOME'] }, "the host's value of HOME can only be used in run.env"],
   [{ env: { PORT: 1 }, ports: ['${PORTT}:80'] }, 'run.ports.0: run.env has no variable PORTT; did you mean PORT?'],
   [{ env: { PORT: 'http' }, checks: [{ tcp: 'a:$PORT' }] }, 'run.checks.0.tcp: expected HOST:PORT'],
-  [{ env: { A: '${B:?required}' } }, 'run.env.A: expected ${NAME} or ${NAME:-default}'],
+  [{ env: { A: '${B:?required}' } }, 'run.env.A: expected ${NAME}, ${NAME:-default} or'],
   [{ env: { A: '$FLEET_ADRESS' } }, 'did you mean ${FLEET_ADDRESS}?'],
   [{ envTemplates: { A: 'x' } }, 'unknown key run.envTemplates'],
 ])('rejects the invalid use of a variable in the run settings %j', async (run, problem) => {
