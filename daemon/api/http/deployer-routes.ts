@@ -160,7 +160,10 @@ const APPS: DeployerRoutes = {
     const { app, group } = received.query
     scope.demand({ ...(app === undefined ? {} : { app }), ...(group === undefined ? {} : { group }) })
     const { apps, unknown } = await all['GET /v1/apps'](received, signal)
-    return { apps: apps.filter(scope.allows), unknown: unknown.filter(group => scope.allows({ group })) }
+    return {
+      apps: apps.filter(({ app, group }) => scope.allows({ app, group })),
+      unknown: unknown.filter(group => scope.allows({ group })),
+    }
   },
   async 'GET /v1/secrets/:group'({ all, scope }, received, signal) {
     const { group } = received.params
