@@ -74,6 +74,8 @@ const appHostSchema = z.object({
   digest: digest.nullable(),
   version: z.string().nullable(),
   health,
+  /** Set if the program has completed, or the app is a one-shot. Nothing runs, and the host counts as healthy. */
+  completed: z.literal(true).optional(),
   /** Why the host is unhealthy or does not run the target image. Null if there is no problem. */
   problem: z.string().nullable(),
   /** Warnings about the program, such as an unenforced resource limit or a recent out-of-memory kill. */

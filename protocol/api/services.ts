@@ -39,11 +39,24 @@ const dnsResponseSchema = z.object({
 })
 export type DnsResponse = z.infer<typeof dnsResponseSchema>
 
+const dnsClientSchema = z.object({
+  /** The names and aliases of the client's stack, without a domain. */
+  names: list(z.object({ name: z.string(), address: z.string() })),
+  /** The name servers to ask for other names, if not the host's. */
+  servers: list(z.string()),
+})
+export type DnsClient = z.infer<typeof dnsClientSchema>
+
 export const DNS_ROUTES = {
   'GET /v1/dns': {
     summary: 'Answer a DNS query for a name under .fleet. The query and the response are base64url-encoded',
     query: dnsQuerySchema,
     result: dnsResponseSchema,
+  },
+  'GET /v1/dns/client': {
+    summary: "The names and name servers of the container that has an address of this host's private network",
+    query: z.strictObject({ address: z.ipv4() }),
+    result: dnsClientSchema,
   },
 } as const satisfies Record<string, Route>
 

@@ -1,5 +1,6 @@
 // Rules that span several run settings. fleetctl reports them with their lines, and hosts refuse a release that breaks one.
 
+import { completionFields } from './completion.ts'
 import { containerOptionFields } from './container-options.ts'
 import { fileFields } from './files.ts'
 import { containerLimitFields } from './resources.ts'
@@ -19,6 +20,11 @@ const problemIf = (isBroken: boolean, key: string, message: string): RunProblem[
 
 export const runProblems = (run: RunSettings, isContainer: boolean): RunProblem[] => [
   ...(isContainer ? containerProblems(run) : programProblems(run)),
+  ...problemIf(
+    run.order === 'start-first' && run.networkMode === 'host' && run.usesFleetPort !== true,
+    'networkMode',
+    'with "order: start-first", both instances would listen on the same ports of the host; use stop-first',
+  ),
   ...problemIf(
     (run.aliases ?? []).length > 0 && run.network !== 'private',
     'aliases',
@@ -68,3 +74,9 @@ function containerProblems(run: RunSettings): RunProblem[] {
     ),
   ]
 }
+
+/** Whether the settings have a key that fleetd 0.3 would ignore in a host's saved settings. */
+export const hasNewerOptions = (run: RunSettings): boolean =>
+  keysSetIn(run, { ...containerOptionFields, ...completionFields }).length > 0 ||
+  keysSetIn(run.resources, containerLimitFields).length > 0 ||
+  run.command?.length === 0

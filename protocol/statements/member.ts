@@ -39,6 +39,17 @@ export const privateNetworkSchema = z.object({
       z.object({
         stack: serviceName,
         name: serviceName,
+        /** More names within the stack, in lower case. During an update, those of both releases. */
+        aliases: z
+          .array(
+            z
+              .string()
+              .max(128)
+              .regex(/^[a-z0-9_][a-z0-9_.-]*$/),
+          )
+          .max(32)
+          .optional()
+          .catch(undefined),
         subnet: z.ipv4(),
         address: z.ipv4().optional(),
         isHealthy: z.boolean(),
@@ -168,6 +179,8 @@ export const layerStatusSchema = z.object({
   /** This layer can roll back to the operating system that the host was originally installed with. */
   restorable: z.literal(true).optional(),
   data: layerDataSchema.optional(),
+  /** Nothing runs, and nothing should: the program has exited with 0, or the app only runs a command in each deploy. */
+  completed: z.enum(['program', 'one-shot']).optional().catch(undefined),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 

@@ -113,11 +113,19 @@ function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): Listed
   return members.filter(({ id }) => wanted.has(id))
 }
 
-/** Like `replicaHosts`, but a pinned replica's host always matches: only a signed plan may move such a replica (D1). */
-const votersView = (view: PlacementView, app: App, placement: Placement): ReplicaHost[] =>
-  replicaHosts(view, app, placement).map(host =>
-    isPinned(placement) && app.assignment?.includes(host.node) ? { ...host, matches: true } : host,
-  )
+/**
+ * Like `replicaHosts`, but a pinned replica's host always matches: only a signed plan may move such a replica (D1). And
+ * a program that has completed does not fail over, since another host would run it again.
+ */
+function votersView(view: PlacementView, app: App, placement: Placement): ReplicaHost[] {
+  const completed = view.members
+    .filter(({ layers }) => layers.some(({ layer, completed }) => layer === app.layer && completed === 'program'))
+    .filter(({ id, status }) => status !== 'left' && !isWrittenOff(view.value, id))
+    .map(({ id }) => id)
+  return replicaHosts(view, app, placement)
+    .map(host => (isPinned(placement) && app.assignment?.includes(host.node) ? { ...host, matches: true } : host))
+    .map(host => (host.state === 'lost' && completed.includes(host.node) ? { ...host, state: 'down' } : host))
+}
 
 /** Returns the new replica assignment that the voters should commit for an app, or undefined if it is unchanged. */
 export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {

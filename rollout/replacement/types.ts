@@ -170,6 +170,8 @@ export interface Exit {
   readonly ranFor: number
   /** `bad-command`: the command is missing or not executable. `not-started`: the host could not prepare or start it. */
   readonly cause?: 'bad-command' | 'not-started' | 'out-of-memory' | undefined
+  /** Set if the program is not restarted. */
+  readonly isFinal?: true
 }
 
 export type ReplacementInput =

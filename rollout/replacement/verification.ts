@@ -126,6 +126,7 @@ export function noteExit(m: ReplacementState, stage: Verifying, exit: Exit): und
 
 function describeCrashLoop(exit: Exit, crashes: Crashes, elapsed: number, intent: ReplaceIntent): string | undefined {
   const { count, excusedFor } = crashes
+  if (exit.isFinal) return exit.reason
   if (exit.cause === 'bad-command' && count >= EXITS.badCommand) return `the command cannot be run: ${exit.reason}`
   const patience = Math.max(PATIENCE.minMs, intent.deadline * PATIENCE.share)
   if (count < EXITS.other || elapsed - excusedFor < patience) return undefined

@@ -7,6 +7,7 @@ import {
   type Manifest,
   secretsOf,
   secretTitle,
+  settings,
 } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { assertCanExport, cannotExport, writeBundle } from '../../rollouts/export.ts'
@@ -92,7 +93,7 @@ export function preDeployRefusal(
   hosts: readonly Host[],
   rolloutOptions: RolloutStartOptions,
 ): FleetError | undefined {
-  if (release.run.preDeploy === undefined || app?.target?.digest === digestOf(manifest)) return undefined
+  if (!settings.hasPreDeploy(release.run) || app?.target?.digest === digestOf(manifest)) return undefined
   const areAllOffline = takingPart(hosts).some(({ leftOut }) => leftOut === 'down' || leftOut === 'out-of-range')
   if (!areAllOffline && rolloutOptions.coordination !== 'local') return undefined
   const why = areAllOffline ? 'no host of the app is online' : 'it cannot run with local coordination'

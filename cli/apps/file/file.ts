@@ -65,10 +65,14 @@ export const deployFileSchema = z
     path: ['rollout', 'coordination'],
     message: `local coordination cannot be used with placement, because the group's voters assign the replicas`,
   })
-  .refine(({ preDeploy, jobs, rollout }) => (preDeploy ?? jobs) === undefined || rollout.coordination !== 'local', {
-    path: ['rollout', 'coordination'],
-    message: `local coordination cannot be used with preDeploy or jobs, because they need the group's voters to decide which host runs them`,
-  })
+  .refine(
+    ({ preDeploy, jobs, run, rollout }) =>
+      (preDeploy ?? jobs ?? run.oneShot) === undefined || rollout.coordination !== 'local',
+    {
+      path: ['rollout', 'coordination'],
+      message: `local coordination cannot be used with preDeploy or jobs, because they need the group's voters to decide which host runs them`,
+    },
+  )
   .superRefine((file, context) => {
     const run = { ...file.run, network: networkOf(file) }
     const problems = [
@@ -169,7 +173,7 @@ export async function readDeployFile(place: string, environment?: string): Promi
     .map(([variant, { run }]) => ({
       ...variant,
       literals: [],
-      value: { ...run, ...pick(writtenOf(variant), 'envTemplates', 'network', 'order') },
+      value: { ...run, ...pick(writtenOf(variant), 'envTemplates', 'network', 'order', 'usesFleetPort', 'preDeploy') },
     }))
   return {
     ...file,

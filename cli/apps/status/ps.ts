@@ -5,14 +5,19 @@ import { plural, releaseName } from '../../output/text.ts'
 import { printWarnings } from '../../output/warnings.ts'
 import { readApps, requireApp } from '../group.ts'
 
-type Row = Pick<AppHost, 'name' | 'version' | 'health' | 'problem' | 'standing'> & Pick<AppView, 'app' | 'group'>
+type Row = Pick<AppHost, 'name' | 'version' | 'health' | 'completed' | 'problem' | 'standing'> &
+  Pick<AppView, 'app' | 'group'>
 
 const COLUMNS: readonly TableColumn<Row>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'HOST', cell: ({ name }) => name },
   { head: 'RELEASE', cell: ({ app, version }) => releaseName(app, version ?? '') },
-  { head: 'HEALTH', cell: ({ health }) => ({ text: health, tint: health === 'passing' ? 'green' : 'red' }) },
+  {
+    head: 'HEALTH',
+    cell: ({ health, completed }) =>
+      health === 'passing' ? { text: completed ? 'completed' : health, tint: 'green' } : { text: health, tint: 'red' },
+  },
   { head: 'NOTE', cell: ({ problem, standing }) => problem ?? standing?.reason ?? '' },
 ]
 

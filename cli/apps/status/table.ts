@@ -31,6 +31,13 @@ function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
   return { text: `${count}/${wanted}`, tint: count > 0 && count === wanted ? 'green' : tintIfShort }
 }
 
+function healthCell(app: AppView): TableCell {
+  const hosts = selected(app)
+  const isWhole = hosts.length >= (app.placement?.replicas ?? 1)
+  const hasCompleted = isWhole && hosts.every(({ completed, health }) => completed && health === 'passing')
+  return hasCompleted ? { text: 'completed', tint: 'green' } : share(app, healthy(app), 'red')
+}
+
 const imageText = ({ app }: AppView, image: Image | null): string =>
   image === null ? '' : releaseName(app, image.version ?? short(image.digest))
 
@@ -54,6 +61,6 @@ export const STATUS_COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'TARGET', cell: app => imageText(app, incoming(app) ?? app.target) },
   { head: 'ON TARGET', cell: app => share(app, onTarget(app), 'yellow'), align: 'right' },
-  { head: 'HEALTHY', cell: app => share(app, healthy(app), 'red'), align: 'right' },
+  { head: 'HEALTHY', cell: healthCell, align: 'right' },
   { head: 'ROLLOUT', cell: rolloutText },
 ]

@@ -127,11 +127,12 @@ function ofLabels(asked: string, lookup: Lookup): DnsResult {
 /** Answers `APP.STACK.stack`, `instances.APP.STACK.stack` and `10-48-1-18.instance`. */
 function ofPrivateName(labels: string, { question: { name, type }, names }: Lookup): DnsResult {
   const own = /^([\d-]+)\.instance$/.exec(labels)?.[1]?.replaceAll('-', '.')
-  const found = names?.lookUp(labels.replace(/^instances\.(?=.+\..+\.stack$)/, ''))
-  const isList = labels.split('.').length === 4
-  const addresses =
-    own !== undefined && isIPv4(own) && names ? [own] : found && (isList ? found.instances : [found.address])
-  if (addresses === undefined) return none(/^[^.]+\.stack$/.test(labels) ? RCODE.ok : RCODE.unknown)
+  const instances = labels.startsWith('instances.')
+    ? names?.lookUp(labels.slice('instances.'.length))?.instances
+    : undefined
+  const stable = names?.lookUp(labels)?.address
+  const addresses = own !== undefined && isIPv4(own) && names ? [own] : (instances ?? (stable && [stable]))
+  if (!addresses) return none(/^[^.]+\.stack$/.test(labels) ? RCODE.ok : RCODE.unknown)
   return some(addresses.flatMap(v4 => addressesOf(name, type, { v4, v6: undefined })))
 }
 

@@ -13,6 +13,7 @@ import {
   isReachable,
   LIMITS,
   type Preflight,
+  settings,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
@@ -191,7 +192,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       const value =
         (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
         groups.known(params.group)
-      const hasJobs = release?.run.preDeploy !== undefined || release?.run.jobs !== undefined
+      const hasJobs = settings.hasPreDeploy(release?.run ?? {}) || release?.run.jobs !== undefined
       if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, list())
       const needs = release && selects && { selects, ...requirementsOf(body.kind, release) }
       const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }

@@ -17,6 +17,7 @@ import {
 import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
 import {
+  assertMayAddAliases,
   assertMayJoinStack,
   assertMayOffer,
   clashWarning,
@@ -62,6 +63,7 @@ export async function checkServicesAndStack(
   if (deployer !== undefined) {
     assertMayOffer(clashes, deployer, place)
     await assertMayJoinStack(release, undefined, deployer, place, lookup, signal)
+    await assertMayAddAliases(release, undefined, deployer, place, lookup, signal)
   }
   const shared = clashes
     .filter(({ others }) => others.some(other => other.group === group))

@@ -7,7 +7,7 @@ import type { ApiHandlers } from '../http/index.ts'
 /** How long a daemon that has just started may need to learn the members and their health again. */
 const STARTING_MS = 5_000
 
-/** The route that fleetd-resolver uses to resolve `.fleet` DNS names. */
+/** The routes that fleetd-resolver uses to resolve `.fleet` DNS names. */
 export function dnsHandlers({ node: { now }, cluster, host }: ServerDeps) {
   const startedAt = now()
   const members = () => cluster.members()?.members() ?? []
@@ -30,5 +30,7 @@ export function dnsHandlers({ node: { now }, cluster, host }: ServerDeps) {
       if (response === undefined) throw new FleetError('bad-input', 'query: expected a DNS query of up to 1,024 bytes')
       return { response: Buffer.from(response).toString('base64url'), starting: now() - startedAt < STARTING_MS }
     },
+    'GET /v1/dns/client': async ({ query: { address } }) =>
+      host.privateNames?.describeClient(address) ?? { names: [], servers: [] },
   } satisfies Partial<ApiHandlers>
 }

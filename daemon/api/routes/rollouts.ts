@@ -5,6 +5,7 @@ import {
   FleetError,
   planVersionOf,
   type RolloutStatusView,
+  settings,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { appState, isOver } from '../../../rollout/index.ts'
@@ -90,7 +91,7 @@ export function rolloutHandlers(deps: ServerDeps) {
           reversible: reversible && followsIrreversible === undefined,
         },
         ...(reversible && followsIrreversible !== undefined && { followsIrreversible }),
-        ...(createsLayer && release.run.preDeploy !== undefined && { hasPreDeploy: true as const }),
+        ...(createsLayer && settings.hasPreDeploy(release.run) && { hasPreDeploy: true as const }),
         lacking: lackingOf(roster, requires),
         roster: roster.map(({ layers: _, ...entry }) => entry),
       }

@@ -96,6 +96,7 @@ export interface DriverRunner {
   readonly overlap?: (OverlapSteps & { judgedHealth(): HealthReport }) | undefined
   readonly data?: Driver['data']
   readonly pids?: Driver['pids']
+  readonly names?: Driver['names']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is made read-only. */
@@ -120,6 +121,8 @@ export interface PerImageSettings {
   /** The writable paths in the image's slot, which its program may have changed when it last ran. */
   scratch(image: Digest): readonly string[]
   restore(): Promise<void>
+  /** Lets the image's program run again, even if it has completed. */
+  rerun(image: Digest): Promise<void>
   health(): HealthReport
 }
 
@@ -178,6 +181,10 @@ export function createBaseDriver(
   const monitor = createLayerHealth(running, config)
   const { hook, drainForRemoval, undrain } = createHooks(running, log)
   const { overlap } = runner
+
+  const prepareRestart = async (image: Digest, { restartFor = restartedFor }: FlipOptions): Promise<void> => {
+    if (restartFor !== restartedFor) await runner.perImage?.rerun(image)
+  }
 
   const recordRestart = async ({ restartFor }: FlipOptions): Promise<void> => {
     if (restartFor === undefined || restartFor === restartedFor) return
@@ -242,6 +249,7 @@ export function createBaseDriver(
         if (image === INSTALLED_SYSTEM && runner.system !== undefined) return runner.flip(image, signal, options)
         await runner.overlap?.end(signal)
         await prepareSlot(running, image, signal, options, init)
+        await prepareRestart(image, options)
         const { keepSettings = false, restartFor = restartedFor } = options
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
@@ -278,6 +286,7 @@ export function createBaseDriver(
     tasks: runner.tasks,
     data: runner.data,
     pids: runner.pids,
+    names: runner.names,
     settings: active,
     restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),

@@ -75,6 +75,7 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly outdated?: string | undefined
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
+  readonly isOneShot?: boolean
   /** Set if systemd runs the program. */
   readonly unit?: string | undefined
 }
@@ -188,6 +189,19 @@ export interface DriverSteps {
   readonly overlap?: OverlapSteps | undefined
   /** Present only if fleetd runs the layer's program. */
   readonly data?: DataSteps | undefined
+  /** Present only if the layer runs releases. */
+  readonly names?: NameSteps | undefined
+}
+
+/**
+ * Makes a release's names on the private network resolve before it runs. The apps of a stack are deployed together, and
+ * one such as nginx fails if it cannot look up another when it starts.
+ */
+export interface NameSteps {
+  /** Needs only the image's manifest. Rejects if this host cannot run the image. */
+  reserve(image: Digest, signal: AbortSignal): Promise<void>
+  /** Gives up the names that the current release does not have. */
+  release(): Promise<void>
 }
 
 /**

@@ -79,3 +79,5 @@ export function createDriver(config: LayerConfig | undefined, init: SupervisedIn
       return config satisfies never
   }
 }
+export { powersOf } from './container/powers.ts'
+export { preDeployCommandOf } from './tasks/tasks.ts'

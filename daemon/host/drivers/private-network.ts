@@ -26,7 +26,12 @@ export interface NetworkPlace {
   readonly stack: string
   /** The app's name within its stack. */
   readonly name: string
+  /** A container on the host's interfaces counts as a process. */
   readonly runtime: 'process' | 'container'
+  /** In lower case. */
+  readonly aliases?: readonly string[] | undefined
+  /** The servers that the resolver asks on behalf of the app's containers. Undefined leaves them as they are. */
+  readonly nameServers?: readonly string[] | undefined
 }
 
 /** `subnet` is the first address of the app's subnet. */
@@ -61,7 +66,7 @@ export interface NetworkAccess {
   subnetOf(place: NetworkPlace): string | undefined
   /** The subnets of all the host's apps. */
   subnets(): readonly string[]
-  /** Frees the layer's other subnets, and forgets a program's other users. */
+  /** Frees the layer's other subnets, and forgets its other aliases and a program's other users. */
   retain(layer: string, place: NetworkPlace | undefined, uid?: number): Promise<void>
   warnings(): string[]
 }
@@ -71,10 +76,14 @@ export function networkPlaceOf(
   layer: string,
   { runtime, run }: Pick<Workload, 'runtime' | 'run'>,
 ): NetworkPlace | undefined {
-  if (run.network !== 'private' || runtime === 'nothing') return undefined
+  if (run.network !== 'private' || runtime === 'nothing' || run.networkMode === 'none') return undefined
   const name = settings.nameInStack(layer, run.stack)
   if (name === undefined) throw new FleetError('refused', settings.badNameInStack(layer, run.stack))
-  return { layer, stack: run.stack ?? layer, name, runtime }
+  const aliases = [...new Set(run.aliases?.map(alias => alias.toLowerCase()))].filter(alias => alias !== name)
+  const place = { layer, stack: run.stack ?? layer, name, aliases }
+  return run.networkMode === 'host'
+    ? { ...place, runtime: 'process' }
+    : { ...place, runtime, nameServers: run.dns ?? [] }
 }
 
 export function requireNetwork(network: NetworkAccess | undefined): NetworkAccess {
@@ -105,8 +114,11 @@ function forwardOf(mapping: string): PortForward | undefined {
  * Whether fleetd publishes a container's port instead of the engine. An engine ties a port to one container, so it
  * could not follow the traffic from the old instance to the new one.
  */
-export const isForwarded = ({ network, order }: RunSettings, mapping: string): boolean =>
-  network === 'private' && settings.startsFirst(order, undefined) && forwardOf(mapping) !== undefined
+export const isForwarded = ({ network, networkMode, order }: RunSettings, mapping: string): boolean =>
+  network === 'private' &&
+  networkMode === undefined &&
+  settings.startsFirst(order, undefined) &&
+  forwardOf(mapping) !== undefined
 
 export const forwardsOf = (run: RunSettings): PortForward[] =>
   run.ports.filter(mapping => isForwarded(run, mapping)).map(mapping => forwardOf(mapping)!)

@@ -1,9 +1,12 @@
 import type { Millis } from '../../../protocol/index.ts'
 import type { Exit } from '../../../rollout/index.ts'
 
-/** The state of a layer's program. `backoff`: it exited and is waiting to be restarted. */
+/**
+ * The state of a layer's program. `backoff`: it exited and is waiting to be restarted. `completed` and `failed`: it
+ * exited, and its `restart` setting leaves it at that.
+ */
 export interface ProgramState {
-  readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping'
+  readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping' | 'completed' | 'failed'
   readonly reason: string
   /** The pid of the program's process group leader, while the program runs. */
   readonly pid: number | undefined

@@ -148,8 +148,11 @@ export interface Runtime {
   dataOwner(instance: ProgramInstance): Promise<number | undefined>
   /** Lists the paths outside FLEET_DATA that the program may keep data in. */
   hostVolumes?(workload: Pick<Workload, 'run' | 'fromRelease'>): string[]
-  /** Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. */
-  oneOff(id: string, directory: string): OneOff
+  /**
+   * Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. The run of a
+   * one-shot app `isMain`, and takes over the app's data as a supervised program does.
+   */
+  oneOff(id: string, directory: string, isMain?: boolean): OneOff
   /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
   limit?(run: RunSettings, colour: Colour): Promise<string | undefined>
   /** Explains why `run.resources` cannot be enforced on this host, or is not enforced for the running process `pid`. */
@@ -166,6 +169,8 @@ export interface Runtime {
   stop?(run: RunSettings, colour: Colour): Promise<void>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
   exitCause?(colour: Colour): Promise<ExitCause | undefined>
+  /** Whether an unexpected exit was the doing of the runtime, and not of the program. */
+  wasInterrupted?(colour: Colour): Promise<boolean>
   /** Cleans up anything that is still running after the supervised process has been stopped. */
   stopped(colour: Colour): Promise<void>
   /** Releases the runtime's resources for an image once no slot holds it. */

@@ -78,6 +78,8 @@ export function createRuntimes(init: RuntimeInit): Runtimes {
   return {
     of: ({ runtime }) => runtimes[runtime],
     async verify({ runtime, run, secrets, fromRelease }) {
+      const [problem] = runtime === 'nothing' ? [] : settings.runProblems(run, runtime === 'container')
+      if (problem !== undefined) throw new FleetError('refused', `run.${problem.path.join('.')}: ${problem.message}`)
       const place = networkPlaceOf(layer, { runtime, run })
       if (place !== undefined) await requireNetwork(host.network).verify(place)
       if (run.ingress !== undefined) host.ingress.verify(run.ingress)

@@ -63,11 +63,14 @@ export const isSameWorkload = (a: Workload, b: Workload): boolean =>
 function mapTemplates(run: RunSettings, change: (template: string, isAddress: boolean) => string): RunSettings {
   const plain = (template: string): string => change(template, false)
   const address = (template: string): string => change(template, true)
+  const mapValues = (map: Readonly<Record<string, string>>): Record<string, string> =>
+    Object.fromEntries(Object.entries(map).map(([name, value]) => [name, plain(value)]))
   const checks = (list: RunSettings['checks']): RunSettings['checks'] =>
     list.map(check => ({
       ...check,
       http: check.http && address(check.http),
       tcp: check.tcp && address(check.tcp),
+      ...(Array.isArray(check.exec) && { exec: check.exec.map(plain) }),
       tls: check.tls && {
         ...check.tls,
         ca: check.tls.ca && plain(check.tls.ca),
@@ -77,7 +80,9 @@ function mapTemplates(run: RunSettings, change: (template: string, isAddress: bo
   return {
     ...run,
     command: Array.isArray(run.command) ? run.command.map(plain) : run.command,
-    env: Object.fromEntries(Object.entries(run.env).map(([name, value]) => [name, plain(value)])),
+    env: mapValues(run.env),
+    ...(run.entrypoint && { entrypoint: run.entrypoint.map(plain) }),
+    ...(run.labels && { labels: mapValues(run.labels) }),
     checks: checks(run.checks),
     ports: run.ports.map(address),
     volumes: run.volumes.map(plain),

@@ -1,6 +1,13 @@
 import { setMaxListeners } from 'node:events'
 import { join } from 'node:path'
-import { FleetError, type LogTotals, type LogUpdate, type Millis, type NodeId } from '../../../protocol/index.ts'
+import {
+  FleetError,
+  type LogTotals,
+  type LogUpdate,
+  type Millis,
+  type NodeId,
+  PRE_DEPLOY,
+} from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { defineRpc, message } from '../../network/rpc/define.ts'
@@ -44,7 +51,7 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
   async function readLocal(request: PageRequest): Promise<LogPage> {
     const layer = layerOf(request.layer)
     if (layer === undefined) throw new FleetError('not-found', `the host has no layer ${request.layer}`)
-    const { job } = request
+    const job = request.job ?? (isOneShot(layer.driver) ? PRE_DEPLOY : undefined)
     return withLog(job === undefined ? join(layer.directory, LOG_FILE) : jobLogOf(layer.directory, job), view => {
       // Return an empty page for a job without a log, because the ledger lists a run before its log is created.
       if (view === undefined && job !== undefined) return { lines: [], next: 0, end: 0, skipped: false }
@@ -112,6 +119,12 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
       for (const stream of streams) stream.abort()
     },
   }
+}
+
+/** A one-shot app whose first run has failed is only staged. */
+function isOneShot(driver: Driver): boolean {
+  const image = driver.current().digest ?? driver.holds()[0]
+  return image !== undefined && driver.tasks?.settingsOf(image)?.oneShot !== undefined
 }
 
 function whyNoLog(driver: Driver): string {

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError, type NodeId } from '../../../protocol/index.ts'
+import { FleetError, type NodeId, settings } from '../../../protocol/index.ts'
 import { inSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
 import type { NetworkPlace } from '../drivers/index.ts'
 import { appSubnetAt, assignNames, blockAt, blockOf, chooseAppSubnet, chooseBlock, nameRangeOf } from './addresses.ts'
@@ -17,6 +17,13 @@ export interface Surroundings {
 
 const isSamePlace = (a: NetworkPlace, b: NetworkPlace): boolean =>
   a.layer === b.layer && a.stack === b.stack && a.runtime === b.runtime
+
+function withNamesOf(place: NetworkPlace, attachment: Attachment, kept: readonly string[] = []): Attachment {
+  const { aliases: _, nameServers: before = [], ...rest } = attachment
+  const aliases = [...new Set([...kept, ...(place.aliases ?? [])])].slice(-2 * settings.MAX_ALIASES)
+  const nameServers = [...(place.nameServers ?? before)]
+  return { ...rest, ...(aliases.length > 0 && { aliases }), ...(nameServers.length > 0 && { nameServers }) }
+}
 
 /** This host's blocks, the subnets of its apps, and the addresses of names. */
 export class AddressBook {
@@ -71,6 +78,19 @@ export class AddressBook {
   setUsers(place: NetworkPlace, change: (uids: readonly number[]) => number[]): void {
     this.attachments = this.attachments.map(each =>
       isSamePlace(each, place) ? { ...each, uids: change(each.uids) } : each,
+    )
+  }
+
+  /** Whether the app's attachment already has the aliases and name servers of `place`. */
+  hasNamesOf(place: NetworkPlace): boolean {
+    const known = this.find(place)
+    return known !== undefined && isDeepStrictEqual(known, withNamesOf(place, known, known.aliases))
+  }
+
+  /** Gives the app the aliases and name servers of `place`. During an update, it `keeps` its other aliases. */
+  setNames(place: NetworkPlace, { keeps }: { readonly keeps: boolean }): void {
+    this.attachments = this.attachments.map(each =>
+      isSamePlace(each, place) ? withNamesOf(place, each, keeps ? each.aliases : []) : each,
     )
   }
 

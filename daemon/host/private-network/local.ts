@@ -27,15 +27,16 @@ export function announcedApps(
   isAdopting: boolean,
 ): PrivateNetworkRecord['apps'] {
   const passes = (health: Health): boolean => health === 'passing' || (isAdopting && health === 'unknown')
-  return attachments.map(({ stack, name, subnet: first }) => {
+  return attachments.map(({ stack, name, aliases, subnet: first }) => {
     const subnet = ipText(first)
+    const place = { stack, name, ...(aliases && { aliases }), subnet }
     const isServingHere = (each: PrivateInstance): boolean => each.isServing && each.subnet === subnet
     const app = view.apps.find(({ instances }) => instances.some(isServingHere))
-    if (app === undefined) return { stack, name, subnet, isHealthy: false, services: [] }
+    if (app === undefined) return { ...place, isHealthy: false, services: [] }
     const { address } = app.instances.find(isServingHere)!
     const services = view.services
       .filter(service => service.address === address)
       .map(({ name, health, weight }) => ({ name, isHealthy: passes(health) && weight > 0 }))
-    return { stack, name, subnet, address, isHealthy: passes(app.health) && !app.isWithdrawn, services }
+    return { ...place, address, isHealthy: passes(app.health) && !app.isWithdrawn, services }
   })
 }

@@ -1,15 +1,17 @@
 import { isIPv4 } from 'node:net'
 import type { Logger } from 'pino'
-import { FleetError, type PrivateNetworkRecord, toFleetError } from '../../../protocol/index.ts'
+import type { DnsClient } from '../../../protocol/api/index.ts'
+import { FleetError, LIMITS, type PrivateNetworkRecord, toFleetError } from '../../../protocol/index.ts'
 import { ipNumber, ipText, parseSubnet, type Subnet, subnetsOverlap, subnetText } from '../../../protocol/input/ipv4.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { JsonFile } from '../../base/state/index.ts'
 import { isRoot, type NetworkAccess, type NetworkPlace } from '../drivers/index.ts'
-import { resolverFlags } from '../resolver/index.ts'
+import { knowsStacks, resolverFlags } from '../resolver/index.ts'
 import { ipAddressesOf } from '../services/index.ts'
 import { AddressBook, type Surroundings } from './address-book.ts'
 import { blockAt, blockOf, hostAddressIn } from './addresses.ts'
+import { describeClient } from './clients.ts'
 import type { NetworkConfig } from './config.ts'
 import { endpointText, hasTable, Kernel } from './kernel.ts'
 import { announcedApps, type LocalView, NOTHING_YET } from './local.ts'
@@ -27,12 +29,15 @@ const POLL_MS = { active: 100, idle: 1_000 }
 const REPAIR_MS = 5_000
 /** After a restart, keep the existing rules until the apps' checks have run. */
 const STARTUP_MS = 5_000
+/** Aliases travel in the member record, which has to hold much else. */
+const MAX_ALIAS_CHARS = LIMITS.record / 4
 
 /** The names that the DNS zone has for the private network. `name` has no zone suffix. */
 export interface PrivateNames {
   group(): string
   /** The address that a name keeps on this host, and its instances. */
   lookUp(name: string): { readonly address: string; readonly instances: readonly string[] } | undefined
+  describeClient(address: string): DnsClient
 }
 
 export interface PrivateNetwork extends NetworkAccess, PrivateNames {
@@ -117,6 +122,10 @@ class Network implements PrivateNetwork {
     return address === undefined || instances === undefined ? undefined : { address: ipText(address), instances }
   }
 
+  describeClient(address: string): DnsClient {
+    return describeClient(address, this.book, this.topology?.targets ?? new Map(), this.range)
+  }
+
   record(): PrivateNetworkRecord | undefined {
     return this.topology && this.describe().network
   }
@@ -150,17 +159,26 @@ class Network implements PrivateNetwork {
         await verifyWireGuard()
       if (resolverFlags().length === 0)
         throw new Error('the host has no resolver; run "/usr/share/fleetd/set-resolver on"')
+      await this.verifyNames(place)
       new AddressBook(self, this.range, this.book.toStore()).attach(place, around)
     } catch (cause) {
       throw new FleetError('refused', `cannot use the private network: ${(cause as Error).message}`, { cause })
     }
   }
 
+  private async verifyNames({ layer, aliases = [], nameServers = [] }: NetworkPlace): Promise<void> {
+    if ((nameServers.length > 0 || aliases.some(alias => alias.includes('.'))) && (await knowsStacks()) === false)
+      throw new Error(`the host's resolver is too old for "dns" and for aliases with dots; upgrade the fleetd package`)
+    const others = this.book.attachments.flatMap(each => (each.layer === layer ? [] : (each.aliases ?? [])))
+    if (aliases.length > 0 && [...others, ...aliases].join(' ').length > MAX_ALIAS_CHARS)
+      throw new Error(`the aliases of this host's apps would exceed ${MAX_ALIAS_CHARS} characters; remove some`)
+  }
+
   attach(place: NetworkPlace, uid?: number): Promise<string> {
     return this.oneAttachment(async () => {
       const known = this.book.find(place)
       const isNew = known === undefined
-      if (isNew || (uid !== undefined && !known.uids.includes(uid))) {
+      if (isNew || !this.book.hasNamesOf(place) || (uid !== undefined && !known.uids.includes(uid))) {
         await this.inTurn(() => this.allocate(place, uid))
         await this.update()
       }
@@ -179,6 +197,7 @@ class Network implements PrivateNetwork {
   private async allocate(place: NetworkPlace, uid: number | undefined): Promise<void> {
     const isNew = this.book.find(place) === undefined
     this.book.attach(place, await this.surroundings())
+    this.book.setNames(place, { keeps: true })
     if (uid !== undefined) this.book.setUsers(place, uids => [...new Set([...uids, uid])])
     await this.addressFile.save(this.book.toStore()).catch(error => {
       if (!isNew) return
@@ -200,6 +219,7 @@ class Network implements PrivateNetwork {
   async retain(layer: string, place: NetworkPlace | undefined, uid?: number): Promise<void> {
     if (!this.book.attachments.some(each => each.layer === layer)) return
     this.book.retain(layer, place)
+    if (place !== undefined) this.book.setNames(place, { keeps: false })
     if (place !== undefined && uid !== undefined) this.book.setUsers(place, uids => uids.filter(each => each === uid))
     await this.update()
   }

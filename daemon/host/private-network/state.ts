@@ -15,6 +15,8 @@ const attachmentSchema = z.object({
   name: serviceName,
   runtime: z.enum(['process', 'container']),
   subnet: address,
+  aliases: z.array(z.string()).optional(),
+  nameServers: z.array(z.string()).optional(),
   /** The users of a program, whose connections count as its stack's. */
   uids: z.array(z.int().nonnegative()),
 })

@@ -76,6 +76,8 @@ export function topologyOf(self: NetworkMember, others: readonly NetworkMember[]
   const members = [self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1))
   const { owners, faults } = ownersOf(self, members, viewpoint)
   const stacks = new Map(self.network.apps.map(({ stack }) => [stack, new Set<string>()]))
+  // An app's own name wins over another's alias. Apps with the same alias share it.
+  const appNames = new Set(members.flatMap(({ network }) => network.apps.map(({ name, stack }) => `${name}.${stack}`)))
   const best = new Map<string, { rank: number; addresses: string[] }>()
   const offer = (name: string, ifRunning: number, address: string | undefined): void => {
     const rank = address === undefined ? RANK.none : ifRunning
@@ -88,12 +90,13 @@ export function topologyOf(self: NetworkMember, others: readonly NetworkMember[]
     const owns = (address: string): boolean => owners.get(blockOf(ipNumber(address))) === member
     const rankOf = (isHealthy: boolean, otherwise: number): number =>
       member.isReachable ? (isHealthy ? RANK.healthy : otherwise) : isHealthy ? RANK.lastSeenHealthy : RANK.none
-    for (const { stack, name, subnet, address: announced, isHealthy, services } of member.network.apps) {
+    for (const { stack, name, aliases = [], subnet, address: announced, isHealthy, services } of member.network.apps) {
       if (!owns(subnet) || ipNumber(subnet) % APP_SUBNET_SIZE !== 0) continue
       const address = announced !== undefined && owns(announced) ? announced : undefined
       for (const service of services) offer(`${service.name}.service`, rankOf(service.isHealthy, RANK.none), address)
       stacks.get(stack)?.add(subnet)
-      if (stacks.has(stack)) offer(`${name}.${stack}.stack`, rankOf(isHealthy, RANK.starting), address)
+      const names = stacks.has(stack) ? [name, ...aliases.filter(alias => !appNames.has(`${alias}.${stack}`))] : []
+      for (const each of names) offer(`${each}.${stack}.stack`, rankOf(isHealthy, RANK.starting), address)
     }
   }
   return { owners, stacks, faults, targets: new Map([...best].map(([name, { addresses }]) => [name, addresses])) }

@@ -10,3 +10,5 @@ export const RESOLVER_ADDRESS = '169.254.53.53'
  */
 export const LOOPBACK_ADDRESS = '127.0.0.153'
 export const DNS_PORT = 53
+/** A name that the resolver answers itself, to show that it knows the stacks of its clients. */
+export const STACKS_PROBE = 'stacks.resolver.fleet'

@@ -74,12 +74,17 @@ const bytesOf = ({ response }: DnsResponse): Buffer => Buffer.from(response, 'ba
  * Queries the daemon over its API socket, which needs no configuration and, unlike a port, cannot be taken by an app.
  */
 export function daemonAt(socketPath: string): AskDaemon {
-  const agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS })
+  const request = requester<DnsResponse>(socketPath)
   return ({ packet, transport }, signal) =>
+    request(`/v1/dns?transport=${transport}&query=${packet.toString('base64url')}`, signal)
+}
+
+export function requester<T>(socketPath: string): (path: string, signal: AbortSignal) => Promise<T> {
+  const agent = new Agent({ keepAlive: true, maxSockets: MAX_CONNECTIONS })
+  return (path, signal) =>
     new Promise((resolve, reject) => {
-      const path = `/v1/dns?transport=${transport}&query=${packet.toString('base64url')}`
       get({ socketPath, path, agent, signal }, response => {
-        if (response.statusCode === 200) return resolve(json(response) as Promise<DnsResponse>)
+        if (response.statusCode === 200) return resolve(json(response) as Promise<T>)
         response.resume()
         reject(new Error(`fleetd answered a DNS lookup with HTTP status ${response.statusCode}`))
       }).on('error', reject)

@@ -5,6 +5,9 @@ const MAX_LABEL_BYTES = 63
 const TYPE_AND_CLASS_BYTES = 4
 /** An EDNS record starts with the root name and type 41. Its payload size and flags follow (RFC 6891, 6.1.2). */
 const OPT = { start: '000029', fixedBytes: 9 }
+const TYPE_A = 1
+/** An A record up to its address: a pointer to the question's name, the type and class, a TTL of 0, and the length. */
+const A_RECORD = 'c00c00010001000000000004'
 const RESPONSE_BIT = 0x8000
 const RECURSION_DESIRED_BIT = 0x0100
 const RECURSION_AVAILABLE_BIT = 0x0080
@@ -15,6 +18,8 @@ export type Transport = 'udp' | 'tcp'
 export interface Query {
   readonly packet: Buffer
   readonly transport: Transport
+  /** The queried name, in lower case. */
+  readonly name: string
   /** The last label of the queried name, in lower case. */
   readonly topLabel: string
   /** The offset at which the question section ends. */
@@ -24,14 +29,16 @@ export interface Query {
 /** Parses a DNS query. Returns undefined unless the packet is a query with exactly one question. */
 export function parseQuery(packet: Buffer, transport: Transport): Query | undefined {
   if (packet.byteLength < HEADER_BYTES || isResponse(packet) || packet.readUInt16BE(4) !== 1) return undefined
-  let [at, topLabel] = [HEADER_BYTES, '']
+  const labels: string[] = []
+  let at = HEADER_BYTES
   for (let length = packet[at]; length !== 0; length = packet[at]) {
     if (length === undefined || length > MAX_LABEL_BYTES) return undefined
-    topLabel = packet.toString('latin1', at + 1, at + 1 + length).toLowerCase()
+    labels.push(packet.toString('latin1', at + 1, at + 1 + length).toLowerCase())
     at += 1 + length
   }
   const end = at + 1 + TYPE_AND_CLASS_BYTES
-  return end <= packet.byteLength ? { packet, transport, topLabel, end } : undefined
+  if (end > packet.byteLength) return undefined
+  return { packet, transport, name: labels.join('.'), topLabel: labels.at(-1) ?? '', end }
 }
 
 const isResponse = (packet: Buffer): boolean => (packet.readUInt16BE(2) & RESPONSE_BIT) !== 0
@@ -59,6 +66,14 @@ export function failure({ packet, end }: Query, rcode: number): Buffer {
   const response = Buffer.from(packet.subarray(0, end)).fill(0, 6, HEADER_BYTES)
   response.writeUInt16BE(RESPONSE_BIT | (packet.readUInt16BE(2) & RECURSION_DESIRED_BIT) | rcode, 2)
   return response
+}
+
+/** Answers for a name that has one IPv4 address, and no record of any other type. */
+export function addressAnswer(query: Query, address: string): Buffer {
+  const empty = addressedTo(query, failure(query, 0))
+  if (query.packet.readUInt16BE(query.end - TYPE_AND_CLASS_BYTES) !== TYPE_A) return empty
+  empty.writeUInt16BE(1, 6)
+  return Buffer.concat([empty, Buffer.from(A_RECORD, 'hex'), Buffer.from(address.split('.').map(Number))])
 }
 
 /**

@@ -2,7 +2,18 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { failure, framed, messagesOf, parseQuery, type Query, RCODE, type Transport } from './messages.ts'
+import type { DnsClient } from '../../../protocol/api/index.ts'
+import { STACKS_PROBE } from './address.ts'
+import {
+  addressAnswer,
+  failure,
+  framed,
+  messagesOf,
+  parseQuery,
+  type Query,
+  RCODE,
+  type Transport,
+} from './messages.ts'
 
 /** The maximum number of pending queries, per client and in total. The limits also break DNS forwarding loops. */
 const MAX_OPEN = { each: 500, all: 2_000 }
@@ -15,7 +26,10 @@ export interface ResolverInit {
   isOwnClient(address: string): boolean
   /** Neither `answerFleetName` nor `forward` may reject. */
   answerFleetName(query: Query): Promise<Buffer>
-  forward(query: Query): Promise<Buffer>
+  /** `servers` is empty for the host's own name servers. */
+  forward(query: Query, servers: readonly string[]): Promise<Buffer>
+  /** Describes a container of the private network. May not reject either. */
+  findClient?(address: string): Promise<DnsClient | undefined>
 }
 
 type Reply = (packet: Buffer, transport: Transport, client: string) => Promise<Buffer | undefined>
@@ -46,7 +60,15 @@ export async function startResolver(init: ResolverInit): Promise<{ readonly port
   }
 }
 
-function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply {
+async function respond(init: ResolverInit, query: Query, address: string): Promise<Buffer> {
+  if (query.name === STACKS_PROBE) return addressAnswer(query, init.host)
+  if (query.topLabel === 'fleet') return init.answerFleetName(query)
+  const { names = [], servers = [] } = (await init.findClient?.(address)) ?? {}
+  const found = names.find(({ name }) => name === query.name)
+  return found === undefined ? init.forward(query, servers) : addressAnswer(query, found.address)
+}
+
+function replier(init: ResolverInit): Reply {
   const open = new Map<string, number>()
   let total = 0
   const count = (client: string, change: number): void => {
@@ -59,10 +81,10 @@ function replier({ isOwnClient, answerFleetName, forward }: ResolverInit): Reply
     if (query === undefined) return undefined
     // Refuse outside clients, so that they try their next server at once. The reply is no larger than the query, so it
     // cannot be used for traffic amplification.
-    if (!isOwnClient(client)) return failure(query, RCODE.refused)
+    if (!init.isOwnClient(client)) return failure(query, RCODE.refused)
     if (total >= MAX_OPEN.all || (open.get(client) ?? 0) >= MAX_OPEN.each) return failure(query, RCODE.failed)
     count(client, 1)
-    const response = await (query.topLabel === 'fleet' ? answerFleetName(query) : forward(query))
+    const response = await respond(init, query, client)
     count(client, -1)
     return response
   }

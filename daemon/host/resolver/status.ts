@@ -1,9 +1,9 @@
-import { lookup } from 'node:dns/promises'
+import { lookup, Resolver } from 'node:dns/promises'
 import { existsSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { CheckupResult } from '../../../protocol/index.ts'
-import { RESOLVER_ADDRESS, RESOLVER_INTERFACE } from './address.ts'
+import { LOOPBACK_ADDRESS, RESOLVER_ADDRESS, RESOLVER_INTERFACE, STACKS_PROBE } from './address.ts'
 
 const ENABLED_UNIT = '/etc/systemd/system/multi-user.target.wants/fleetd-resolver.service'
 const LOOKUP_TIMEOUT_MS = 3_000
@@ -15,6 +15,19 @@ export const hasResolver = (): boolean => RESOLVER_INTERFACE in networkInterface
  * server is listed: musl queries all servers at once, and would accept a fallback's NXDOMAIN for a fleet name.
  */
 export const resolverFlags = (): string[] => (hasResolver() ? [`--dns=${RESOLVER_ADDRESS}`] : [])
+
+/**
+ * Whether the resolver answers a container with its stack's names. It comes from the package, so it can be older than
+ * the daemon. Undefined if it does not answer.
+ */
+export async function knowsStacks(): Promise<boolean | undefined> {
+  const resolver = new Resolver({ timeout: LOOKUP_TIMEOUT_MS, tries: 1 })
+  resolver.setServers([LOOPBACK_ADDRESS])
+  return resolver.resolve4(STACKS_PROBE).then(
+    () => true,
+    ({ code }: NodeJS.ErrnoException) => (code === 'ENOTFOUND' ? false : undefined),
+  )
+}
 
 /**
  * Checks that a name resolves as it would for an app. The check is skipped if the resolver is off, because the query

@@ -1,4 +1,6 @@
 // Collects the hosts' reports about their apps and builds app status from them. Nothing here starts or stops a program.
+
+export { assertMayAddAliases } from './alias-owners.ts'
 export { AS_ASKED, createIsolation } from './isolation.ts'
 export { observeLayer } from './observe.ts'
 export { type AppPeers, canBeAsked, createAppPeers, type Inquiry } from './peers.ts'

@@ -1,5 +1,5 @@
 // Keeps a deployer key within its own apps on this host. Its release keeps what the app already has, but cannot take
-// another user, a path of the host, or another app's service, domain or port.
+// another user, a path of the host, power over the host, or another app's service, domain, alias or port.
 
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
@@ -24,12 +24,14 @@ import {
   isRoot,
   mayBeHostPath,
   OWN_USER,
+  powersOf,
   releaseWorkload,
   type Workload,
 } from '../../host/drivers/index.ts'
 import { declaredPorts, describeOwner, HOST, type PortGuard, rangeOf } from '../../host/ports/index.ts'
 import type { Images } from '../../images/index.ts'
 import { assertMayClaimDomains } from '../ingress/index.ts'
+import { assertMayAddAliases } from './alias-owners.ts'
 import { type HostApps, runningWorkload } from './host-apps.ts'
 import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
@@ -80,6 +82,22 @@ const programUser = (workload: Workload | undefined): string | undefined =>
     : workload.hasOwnUser
       ? OWN_USER
       : (workload.run.user ?? DEFAULT_USER)
+
+function assertAddsNoPower(
+  layer: string,
+  workload: Workload,
+  deployer: Delegate,
+  installed: readonly (Workload | undefined)[],
+): void {
+  const powers = (each: Workload | undefined): string[] => (each?.runtime === 'container' ? powersOf(each.run) : [])
+  const kept = installed.flatMap(powers)
+  const added = powers(workload).find(power => !kept.includes(power))
+  if (added !== undefined && !mayChooseUser(deployer, 'root'))
+    throw new FleetError(
+      'unauthorized',
+      `a deployer key may not add "${added}" to ${layer}, because it gives power over the host; remove it, or have an operator deploy the first release that has it`,
+    )
+}
 
 export function createIsolation({ trust: { authority }, labels }: NodeContext, init: IsolationInit): AppIsolation {
   const { config, images, host } = init
@@ -178,9 +196,11 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       const release = images.get(image)?.manifest.release
       if (deployer === undefined || release === undefined || !workload.fromRelease) return
       await assertMayMount(layer, workload, deployer, installed)
+      assertAddsNoPower(layer, workload, deployer, installed)
       await assertPortsAreFree(layer, workload, deployer, installed)
       assertMayOffer(await serviceClashes(release, labels().group, init.services, signal), deployer, placeOf(layer))
       await assertMayJoinStack(workload, installed[0], deployer, placeOf(layer), init.services, signal)
+      await assertMayAddAliases(workload, installed[0], deployer, placeOf(layer), init.services, signal)
       const { ledger, manifest } = init.services
       if (!isDeepStrictEqual(workload.run.domains, installed[0]?.run.domains))
         await assertMayClaimDomains(release, deployer, { value: ledger(labels().group), manifest }, signal)
@@ -198,6 +218,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
         const deployer = key === null ? undefined : delegateOf(currentGrants(key), placeOf(layer))
         if (deployer !== undefined) {
           await assertMayMount(layer, workload, deployer, [current])
+          assertAddsNoPower(layer, workload, deployer, [current])
           await assertPortsAreFree(layer, workload, deployer, [current])
         }
         const request = await requestOf(layer, workload, deployer, current)

@@ -144,7 +144,7 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
     refuse(`${has}; use "fleetctl rollout start" to update that layer`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
     refuse(`${has}, but the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
-  if (release.run.preDeploy !== undefined) refuse(`${has}, so it cannot run the release's preDeploy command`)
+  if (settings.hasPreDeploy(release.run)) refuse(`${has}, so it cannot run the release's preDeploy command`)
   return [
     `layer ${layer} is defined in the host's configuration, which overrides the release's run settings and secrets`,
   ]

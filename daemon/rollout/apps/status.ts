@@ -198,6 +198,7 @@ function hostView(seen: Observed, now: () => Millis): AppHost {
     version: layer?.version ?? null,
     // A dead device stays listed as alive for minutes, with the health that it last reported.
     health: lastSeen !== undefined || (isSilent && isWrittenOff(app, member.id)) ? 'unknown' : layerHealthOf(seen),
+    ...(layer?.completed && { completed: true }),
     problem: cause === undefined ? null : problemText(cause),
     ...(lastSeen && { lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))) }),
     ...(lastSeen?.behind === undefined ? {} : { behind: lastSeen.behind }),

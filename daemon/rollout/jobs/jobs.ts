@@ -2,7 +2,7 @@ import { isReachable, type RunSettings } from '../../../protocol/index.ts'
 import { type AppState, appState, failingLayers, isPlaced, type JobHost } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
-import type { Tasks } from '../../host/drivers/index.ts'
+import { preDeployCommandOf, type Tasks } from '../../host/drivers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import type { ObservedLedger } from '../layer/init.ts'
 import type { Layer } from '../layer/layer.ts'
@@ -79,11 +79,12 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
     )
     const staged = isAvailable ? layer.awaitsPreDeploy() : undefined
     const next = staged && tasks.settingsOf(staged.image)
+    const preDeploy = next && preDeployCommandOf(next)
     return {
       image,
       isInService: isAvailable && !layer.holdsPermit() && labels !== undefined && isPlaced(app, network.self, labels),
       jobs: Object.fromEntries(jobs),
-      preDeploy: staged && next?.preDeploy && { ...staged, timeout: timeoutOf(next, next.preDeploy) },
+      preDeploy: staged && preDeploy && { ...staged, timeout: timeoutOf(next, preDeploy) },
       delayOf: delaysOf(app, Object.keys(current?.jobs ?? {}).sort()),
     }
   }

@@ -162,6 +162,15 @@ export function createLayer(init: LayerInit): Layer {
     input({ type: 'exited', exit })
   }
 
+  const followState = (state: SharedLayerState['state']): void => {
+    const exit = driver.state().lastExit
+    // A program that is not restarted may have ended before its verification began.
+    if (state === 'verifying' && exit?.isFinal) spawn(async () => ({ type: 'exited', exit }))
+    // A release may have been staged for a rollout that ended before this host's turn.
+    if ((state === 'running' || state === 'empty') && shared.intent === null && machine.view().wanted === null)
+      driver.names?.release().catch(err => log.debug({ err, layer }, "cannot give up a staged release's names"))
+  }
+
   /** The slot last made permanent with `driver.settle()`, remembered to avoid repeating the call. */
   let settled: string | undefined
 
@@ -174,6 +183,7 @@ export function createLayer(init: LayerInit): Layer {
         shared.state = state
         progress.entered(state, reason)
         log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
+        followState(state)
         return host.onChange()
       }
       default:

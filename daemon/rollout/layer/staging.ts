@@ -68,12 +68,21 @@ export function createStaging(
     const onUnpackable = (): void => {
       attempt.early = fillEarly().catch(() => false)
     }
+    const reserveNames = async (): Promise<void> => {
+      if (driver.names === undefined) return
+      init.images.authorize(attempt.image, plan)
+      await driver.names.reserve(attempt.image, signal)
+    }
+    let hasBegun = false
     // Unpack during the fetch only if all slots are empty. Otherwise unpacking could overwrite the rollback image
     // before the download has completed.
     const isEmpty = driver.system === undefined && driver.holds().length === 0
     return init.images.fetch(attempt.image, signal, {
       onUnpackable: isEmpty ? onUnpackable : undefined,
       onProgress(fraction) {
+        // The manifest has arrived by now. A failure is reported when the image is unpacked.
+        if (!hasBegun) reserveNames().catch(() => undefined)
+        hasBegun = true
         progress = fraction
         init.host.onChange()
       },

@@ -89,6 +89,9 @@ export function createLayerView(
         ...(driver.system?.isRestorable === true ? { restorable: true } : {}),
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
         ...(data === undefined ? {} : { data }),
+        ...(driver.state().state === 'completed' && {
+          completed: driver.settings().isOneShot ? 'one-shot' : 'program',
+        }),
       }
     },
     progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report(missingImage()) }),

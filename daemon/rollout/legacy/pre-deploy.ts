@@ -1,4 +1,4 @@
-import { FleetError, type Manifest, type Plan } from '../../../protocol/index.ts'
+import { FleetError, type Manifest, type Plan, settings } from '../../../protocol/index.ts'
 import type { AppState } from '../../../rollout/index.ts'
 
 /**
@@ -7,7 +7,7 @@ import type { AppState } from '../../../rollout/index.ts'
  */
 export function assertKeepsPreDeploy(plan: Plan, manifest: Manifest | undefined, { history }: AppState): void {
   const release = manifest?.release
-  if (release?.layer !== plan.layer || release.run.preDeploy === undefined) return
+  if (release?.layer !== plan.layer || !settings.hasPreDeploy(release.run)) return
   const hasRun = [...plan.lineage, ...history.filter(({ end }) => end !== null && end.ok > 0)].some(
     ({ image }) => image === plan.image,
   )

@@ -66,7 +66,7 @@ export function advance(
   elapsed: number,
 ): { tally: CheckTally; wait: number } {
   const { startup } = check
-  const isStarting = before.verdict === 'waiting' && elapsed < (startup?.period ?? 0)
+  const isStarting = before.verdict === 'waiting' && elapsed < (startup?.period ?? check.startPeriod ?? 0)
   const tally = problem !== undefined && isStarting ? { ...UNKNOWN, problem } : addResult(before, problem, check)
   return { tally, wait: tally.verdict === 'waiting' && startup !== undefined ? startup.interval : check.interval }
 }

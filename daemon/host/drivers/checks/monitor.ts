@@ -63,7 +63,7 @@ export class HealthMonitor {
 
   health(): HealthReport {
     const { state, reason } = this.program.state()
-    if (state !== 'running') return { health: 'failing', reason }
+    if (state !== 'running') return { health: state === 'completed' ? 'passing' : 'failing', reason }
     return (
       this.checked?.own.health() ?? { health: 'unknown', reason: "the health checks cannot run; see the daemon's log" }
     )
@@ -78,7 +78,7 @@ export class HealthMonitor {
   healthWithServices(): HealthReport {
     const own = this.health()
     if (own.health !== 'passing') return own
-    for (const [name, checks] of this.checked!.services) {
+    for (const [name, checks] of this.checked?.services ?? []) {
       const { health, reason } = checks.health()
       if (health !== 'passing') return { health, reason: `service ${name}: ${reason}` }
     }

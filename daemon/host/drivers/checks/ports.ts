@@ -60,10 +60,12 @@ type IsLocal = (host: string) => boolean
 
 const checkedBy = ({ run, runtime }: PortUser, isLocal: IsLocal): (Endpoint & { url: string | undefined })[] =>
   // A private container's checks go to its own address.
-  (runtime === 'container' && run.network === 'private' ? [] : run.checks).flatMap(check => {
-    const endpoint = endpointOf(check)
-    return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
-  })
+  (runtime === 'container' && run.network === 'private' && run.networkMode !== 'host' ? [] : run.checks).flatMap(
+    check => {
+      const endpoint = endpointOf(check)
+      return endpoint !== undefined && isLocal(endpoint.host) ? [{ ...endpoint, url: check.http }] : []
+    },
+  )
 
 /**
  * Lists the ports that a program is certain to bind. The port in its PORT variable counts only if one of its health

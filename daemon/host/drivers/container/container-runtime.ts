@@ -12,17 +12,21 @@ import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.t
 import type { Workload } from '../workload.ts'
 import { AppData, accessFor } from './access.ts'
 import { Container, type ContainerInit, type LoadedImage, writeIfChanged } from './container.ts'
-import { type Engine, removeContainer, stopContainer } from './engine.ts'
+import { type Engine, removeContainer, stopContainer, wasInterrupted } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
 import { findEngine, probeEngine } from './find-engine.ts'
+import { programArguments, settingFlags } from './flags.ts'
 import { imageChecks } from './healthcheck.ts'
+import { assertSupported } from './host-support.ts'
 import { assertNoDataHidden, fillVolume, imageMounts } from './image-volumes.ts'
 import { EngineImages } from './images.ts'
 import { readLayout } from './layout.ts'
 import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
 import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
+import { nameFlags } from './name-flags.ts'
 import { assertCanJoinNetwork, ensureNetwork, networkFlags, pruneNetworks } from './networks.ts'
+import { assertConsent } from './powers.ts'
 import { ContainerProbes, START_CHECK } from './probes.ts'
 import { stopCommandOf } from './stop-command.ts'
 
@@ -30,6 +34,9 @@ import { stopCommandOf } from './stop-command.ts'
  * Files that podman's monitor (conmon) creates in its working directory, which is the slot. Drift scans ignore them.
  */
 export const ENGINE_FILES = ['oom']
+
+/** Gives a command an input that stays open and silent, also without the daemon: an unused pseudoterminal. */
+const WITH_OPEN_INPUT = ['/bin/sh', '-c', 'exec "$@" <>/dev/ptmx', 'sh']
 
 /**
  * Runs a slot's OCI image with the host's container engine, podman or docker. fleetd supervises the engine's client
@@ -71,7 +78,8 @@ export class ContainerRuntime implements Runtime {
     await assertNoDataHidden(mounts, this.data.path)
     await this.ownersFor(workload)?.verifyVolumes(this.hostVolumes(workload))
     this.found = await findEngine(await this.lastEngine())
-    if (workload.run.network === 'private') assertCanJoinNetwork(this.found)
+    if (workload.run.network === 'private' && workload.run.networkMode !== 'none') assertCanJoinNetwork(this.found)
+    await assertSupported(this.found, workload.run)
   }
 
   hostVolumes(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
@@ -107,6 +115,9 @@ export class ContainerRuntime implements Runtime {
     containerEnvironment(instance)
     await checkSources(this.plan(instance).mounts, this.data.path)
     await this.accessOf(instance)
+    const image = await this.loaded(instance)
+    settingFlags(image, instance, await this.main.blue.userOf(image, instance.run))
+    programArguments(image, instance.run)
   }
 
   async dataOwner(instance: ProgramInstance): Promise<number | undefined> {
@@ -133,15 +144,19 @@ export class ContainerRuntime implements Runtime {
     await assertNoDataHidden(mounts, this.data.path)
     await this.claimVolumes(instance)
     const network = await this.join(image.engine, instance, true)
-    return this.main[colour].invocation(image, instance, mounts, [...ports, ...network])
+    const { tty, stdinOpen } = instance.run
+    // A terminal's input never ends, and an engine would want a terminal of its own for --interactive.
+    const streams = tty ? ['--tty'] : stdinOpen ? ['--interactive'] : []
+    const invocation = await this.main[colour].invocation(image, instance, mounts, [...ports, ...network, ...streams])
+    return stdinOpen && !tty ? { ...invocation, command: [...WITH_OPEN_INPUT, ...invocation.command] } : invocation
   }
 
   /**
    * Creates a container for a one-off command, with a name that ends in `id`. The container publishes no ports and does
-   * not change the ownership of the app's data.
+   * not change the ownership of the app's data, unless it `isMain`.
    */
-  oneOff(id: string, directory: string): OneOff {
-    const container = this.container({ name: `${this.name}-run-${id}`, directory, isMain: false })
+  oneOff(id: string, directory: string, isMain = false): OneOff {
+    const container = this.container({ name: `${this.name}-run-${id}`, directory, isMain })
     return {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
@@ -184,6 +199,10 @@ export class ContainerRuntime implements Runtime {
     return this.exitCauseOf(this.main[colour])
   }
 
+  async wasInterrupted(colour: Colour = 'blue'): Promise<boolean> {
+    return wasInterrupted(await this.engine(), this.main[colour].name)
+  }
+
   stopped(colour: Colour = 'blue'): Promise<void> {
     return this.cleanUp(this.main[colour])
   }
@@ -198,12 +217,21 @@ export class ContainerRuntime implements Runtime {
   }
 
   /** Prepares the app's bridge if it is on the private network, and returns the flags that attach a container to it. */
-  private async join(engine: Engine, { attached }: ProgramInstance, isInstance: boolean): Promise<string[]> {
-    if (attached === undefined) return []
+  private async join(engine: Engine, instance: ProgramInstance, isInstance: boolean): Promise<string[]> {
+    const { attached, run } = instance
+    const names = await nameFlags(engine, instance)
+    // On the host's interfaces, the rules know a container as they know a program: by its user.
+    if (attached?.runtime === 'process') await this.init.host.network!.attach(attached, await this.uidOf(instance))
+    if (run.networkMode !== undefined) return [`--network=${run.networkMode}`, ...names]
+    if (attached === undefined) return names
     const network = this.init.host.network!
     await pruneNetworks(engine, () => network.subnets())
     await ensureNetwork(engine, attached.subnet)
-    return networkFlags(engine, attached, isInstance)
+    return [...networkFlags(engine, attached, isInstance), ...names]
+  }
+
+  private async uidOf(instance: ProgramInstance): Promise<number> {
+    return (await this.accessOf(instance)).owner?.uid ?? 0
   }
 
   private async accessOf(instance: ProgramInstance): Promise<ReturnType<typeof accessFor>> {
@@ -247,16 +275,18 @@ export class ContainerRuntime implements Runtime {
   /** Computes the mounts and port flags. It validates them again, since expanding variables can make them invalid. */
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
+    assertConsent(workload, this.init.host.releaseUsers)
     const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
     if (workload.run.ingress !== undefined) {
       const { path } = this.init.host.ingress
       mounts.push({ kind: 'daemon', source: path, target: path, options: ['ro'] })
     }
-    return { mounts, ports: workload.run.ports.filter(port => !isForwarded(workload.run, port)).map(publishFlag) }
+    const ports = workload.run.networkMode === undefined ? workload.run.ports : []
+    return { mounts, ports: ports.filter(port => !isForwarded(workload.run, port)).map(publishFlag) }
   }
 
-  private async loaded({ image, slot }: ProgramInstance): Promise<LoadedImage> {
-    const engine = await this.engine()
+  private async loaded({ image, slot, run }: ProgramInstance): Promise<LoadedImage> {
+    const engine = { ...(await this.engine()), ...(run.userns === 'host' && { idMap: undefined }) }
     return { engine, name: this.images.nameOf(image), layout: await this.images.ensure(engine, image, slot) }
   }
 

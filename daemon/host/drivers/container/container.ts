@@ -14,6 +14,7 @@ import { countMemoryKills } from './limits.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
 import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
+import { workingDirFlags } from './working-dir.ts'
 
 const KILLED_EXIT_CODE = '137'
 
@@ -88,9 +89,10 @@ export class Container {
     const kept = await imageVolumes(host, image.layout.volumes, mounts)
     const flags = [
       `--name=${this.name}`,
-      ...settingFlags(image, instance),
+      ...settingFlags(image, instance, user),
       `--env-file=${this.envFile}`,
       ...environment.flags,
+      ...(await workingDirFlags(image, run, mounts, `${this.name}-workdir`)),
       ...access.flags,
       ...(await prepareMounts(
         [...mounts, ...kept],

@@ -23,10 +23,12 @@ export interface Engine {
   readonly usesCni?: boolean
   readonly canLimit: { readonly memory: boolean; readonly cpus: boolean }
   readonly cores: number | undefined
+  /** The OCI runtimes that Docker knows. */
+  readonly runtimes?: readonly string[] | undefined
   /** The slice for containers, if the engine's default would let systemd stop them early in a shutdown. */
   readonly slice?: string
   /** Set under Docker's `--userns-remap`. */
-  readonly idMap?: IdMap
+  readonly idMap?: IdMap | undefined
 }
 
 interface CallOptions {
@@ -94,4 +96,26 @@ export async function removeContainer(engine: Engine, name: string, graceMs: num
       await delay(REMOVAL_POLL_MS)
     }
   }
+}
+
+/**
+ * Whether the last run of a container was ended from outside, as when Docker restarts, or never began. Docker forgets
+ * its events in a restart, so a run counts only if its end is on record. Podman has no daemon that could end one.
+ */
+export async function wasInterrupted(engine: Engine, name: string): Promise<boolean> {
+  if (engine.name !== 'docker') return false
+  const window = ['--since=1', `--until=${Date.now() / 1000}`]
+  const filters = [`container=${name}`, 'event=create', 'event=kill', 'event=die'].map(each => `--filter=${each}`)
+  const output = await call(engine, [
+    'events',
+    ...window,
+    ...filters,
+    '--format={{.Actor.Attributes.name}} {{.Action}}',
+  ])
+  // The filter also matches the names that begin with this one.
+  const events = output
+    .toString()
+    .split('\n')
+    .filter(line => line.startsWith(`${name} `))
+  return events.at(-1) !== `${name} die` || events.at(-2) === `${name} kill`
 }

@@ -37,6 +37,7 @@ const dockerInfo = z.object({
   MemoryLimit: z.boolean().default(false),
   CpuCfsQuota: z.boolean().default(false),
   NCPU: z.number().optional(),
+  Runtimes: z.record(z.string(), z.unknown()).nullish(),
 })
 
 function describePodman({ version, host }: z.infer<typeof podmanInfo>): Engine {
@@ -69,6 +70,7 @@ async function describeDocker(info: z.infer<typeof dockerInfo>): Promise<Engine>
     isRootless: has('rootless'),
     canLimit: { memory: info.MemoryLimit, cpus: info.CpuCfsQuota },
     cores: info.NCPU,
+    runtimes: info.Runtimes ? Object.keys(info.Runtimes) : undefined,
   }
   // Docker reveals the remapped root's uid and gid only in the name of its data directory, which ends in UID.GID.
   const [, uid, gid] = /\/(\d+)\.(\d+)$/.exec(info.DockerRootDir) ?? []

@@ -35,6 +35,8 @@ const configSchema = z.object({
       StopSignal: z.string().max(32).nullish(),
       Healthcheck: settings.healthcheckSchema.nullish(),
       Volumes: z.record(z.string(), z.unknown()).nullish(),
+      Entrypoint: z.array(z.string()).nullish(),
+      Cmd: z.array(z.string()).nullish(),
       Shell: z.array(z.string()).nullish(),
       // Require a value, because podman would fill in a bare NAME from the daemon's environment.
       Env: z.array(z.string().regex(/^[^=]+=/, 'expected NAME=VALUE')).nullish(),
@@ -46,6 +48,9 @@ const configSchema = z.object({
 export interface LayoutImage {
   readonly config: string
   readonly layers: readonly string[]
+  /** The image's ENTRYPOINT and CMD. */
+  readonly entrypoint: readonly string[]
+  readonly command: readonly string[]
   /** The image's USER. Empty means root. */
   readonly user: string
   /** The image's ENV, as NAME=VALUE. */
@@ -76,6 +81,8 @@ async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | 
 }
 
 const defaultsOf = ({ config }: z.infer<typeof configSchema>): Omit<LayoutImage, 'config' | 'layers'> => ({
+  entrypoint: config?.Entrypoint ?? [],
+  command: config?.Cmd ?? [],
   user: config?.User ?? '',
   env: config?.Env ?? [],
   stopSignal: config?.StopSignal ?? '',

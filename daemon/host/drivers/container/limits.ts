@@ -3,10 +3,14 @@ import type { RunSettings } from '../../../../protocol/index.ts'
 import type { Engine } from './engine.ts'
 
 const CONTROLLERS = { memory: 'memory', cpus: 'cpu' } as const
+/** The limits that depend on each controller. */
+const LIMITS = { memory: ['memory', 'memoryReservation'], cpus: ['cpus', 'cpuShares'] } as const
 
 /** Describes the resource limits that the engine cannot enforce, and the fix. Undefined if all can be enforced. */
 export function limitProblem(engine: Engine, resources: RunSettings['resources'] = {}): string | undefined {
-  const missing = (['memory', 'cpus'] as const).filter(key => resources[key] !== undefined && !engine.canLimit[key])
+  const missing = (['memory', 'cpus'] as const).filter(
+    key => LIMITS[key].some(limit => resources[limit] !== undefined) && !engine.canLimit[key],
+  )
   if (missing.length === 0) return undefined
   const remedy = engine.isRootless
     ? "use cgroup v2, and delegate the controller to the engine's user"
@@ -16,14 +20,20 @@ export function limitProblem(engine: Engine, resources: RunSettings['resources']
 
 /** Builds the flags for `run.resources`, omitting any limit that the engine cannot enforce. */
 export function limitFlags(engine: Engine, resources: RunSettings['resources'] = {}): string[] {
-  const memory = engine.canLimit.memory ? resources.memory : undefined
-  const cpus = engine.canLimit.cpus ? resources.cpus : undefined
-  return [
-    // Set --memory-swap too, or the engines would allow the same amount again in swap.
-    ...(memory === undefined ? [] : [`--memory=${memory}`, `--memory-swap=${memory}`]),
+  const { memory, memorySwap, memoryReservation } = engine.canLimit.memory ? resources : {}
+  const { cpus, cpuShares } = engine.canLimit.cpus ? resources : {}
+  const limits = {
+    memory,
+    // Without --memory-swap, the engines would allow the same amount again in swap.
+    'memory-swap': memory && (memorySwap ?? memory),
+    'memory-reservation': memoryReservation,
     // Docker refuses more cores than the host has, and a value that is not a whole number of nanocores.
-    ...(cpus === undefined ? [] : [`--cpus=${Number(Math.min(cpus, engine.cores || cpus).toFixed(3))}`]),
-  ]
+    cpus: cpus && Number(Math.min(cpus, engine.cores || cpus).toFixed(3)),
+    'cpu-shares': cpuShares,
+    'cpuset-cpus': resources.cpuset,
+    'pids-limit': resources.pids,
+  }
+  return Object.entries(limits).flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`))
 }
 
 /** The number of OOM kills since the host booted, or 0 if the kernel does not report it. */

@@ -58,15 +58,11 @@ export function ensureNetwork(engine: Engine, subnet: string): Promise<void> {
 /** A one-off command gets an address from the engine. */
 export function networkFlags(
   engine: Engine,
-  { subnet, address, stack, name }: Attached,
+  { subnet, address, name, aliases = [] }: Attached,
   isInstance: boolean,
 ): string[] {
-  // A raw socket could forge another app's address. Docker's own `ndots:0` would keep musl from using the search domain.
   const shared = [
     `--network=${nameOf(subnet)}`,
-    '--cap-drop=NET_RAW',
-    `--dns-search=${stack}.stack.fleet`,
-    '--dns-opt=ndots:1',
     // The rules filter only IPv4. Docker turns IPv6 off by itself.
     ...(engine.name === 'podman' && existsSync('/proc/sys/net/ipv6')
       ? ['--sysctl=net.ipv6.conf.eth0.disable_ipv6=1']
@@ -75,5 +71,6 @@ export function networkFlags(
   // The host remembers the hardware address of the last container that had this IP address. Docker handles that itself.
   const mac = ['02', '42', ...address.split('.').map(part => Number(part).toString(16).padStart(2, '0'))].join(':')
   const hardware = engine.name === 'podman' ? [`--mac-address=${mac}`] : []
-  return isInstance ? [...shared, `--ip=${address}`, ...hardware, `--add-host=${name}:${address}`] : shared
+  const ownNames = [...new Set([name, ...aliases])].map(each => `--add-host=${each}:${address}`)
+  return isInstance ? [...shared, `--ip=${address}`, ...hardware, ...ownNames] : shared
 }

@@ -63,10 +63,10 @@ export class ContainerProbes {
     await this.running(run.signal)
     run.signal.throwIfAborted()
     let session = this.sessions.get(check)
-    if (session?.state === 'no-shell' && check.argv !== undefined)
+    if (session?.state === 'no-shell' && typeof run.command !== 'string')
       return (
-        (await runHealthcheck(engine, name, run)) ??
-        runCommand({ ...run, command: [engine.name, 'exec', name, ...check.argv] })
+        (check.argv && (await runHealthcheck(engine, name, run))) ??
+        runCommand({ ...run, command: [engine.name, 'exec', name, ...run.command] })
       )
     if (session?.state !== 'open') session = new CheckSession(engine.name, name, run.signal)
     this.sessions.set(check, session)

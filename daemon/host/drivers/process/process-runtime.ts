@@ -61,7 +61,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       await host.ingress.admit(account.gid).catch(unlessUnwritable)
   }
 
-  function oneOff(id: string): OneOff {
+  function oneOff(id: string, _directory: string, isMain = false): OneOff {
     const own = new LimitGroup(`run-${id}`, layer)
     return {
       async invocation(instance) {
@@ -70,7 +70,8 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
         const { account } = context
         await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
         // Do not take over a data directory that another user owns: the running program may still be using it.
-        if (account === undefined || !(await belongsToAnother(data, account))) await prepareData(data, account)
+        if (isMain || account === undefined || !(await belongsToAnother(data, account)))
+          await prepareData(data, account)
         return { ...context, command: argumentsOf(command), cgroup: (await own.create(resources)) ?? context.cgroup }
       },
       exitCause: async () => ((await own.ranOutOfMemory()) ? 'out-of-memory' : undefined),

@@ -1,5 +1,6 @@
 import type { ChildProcess } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import type { FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../../../protocol/index.ts'
@@ -13,6 +14,7 @@ import { createWakeTimer } from '../../../base/wake-timer.ts'
 import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
 import type { ProgramState } from '../program-state.ts'
 import { type Colour, colouredName } from './colours.ts'
+import { ExitStatus, reportingExit } from './exit-status.ts'
 import { type ProcessInfo, processInfo } from './process-table.ts'
 import { PROGRAM_FILE, type RunDetails, type Variables } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
@@ -23,6 +25,7 @@ import {
   createSupervisor,
   type Ending,
   type ExitCause,
+  type Outcome,
   type SupervisorEffect,
   type SupervisorInput,
 } from './supervisor.ts'
@@ -35,6 +38,13 @@ const FLUSH_WAIT_MS = 2_000
 const BAD_COMMAND_CODES = [126, 127]
 
 export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 'cwd'>
+
+export interface EndingPolicy {
+  /** Returns the outcome of an earlier run, if that keeps the program from being started. */
+  outcome(): Outcome | undefined
+  /** Called after an unexpected exit. Resolves to undefined if the program is to be restarted. Never rejects. */
+  exited(ending: Ending): Promise<Outcome | undefined>
+}
 
 export interface ProgramSpec {
   readonly cwd: string
@@ -56,6 +66,8 @@ export interface ProgramSpec {
   readonly stop?: (() => Promise<void>) | undefined
   /** Returns the cause of an unexpected exit, if known. */
   exitCause?(): Promise<ExitCause | undefined>
+  /** Absent if the program is restarted after every exit. */
+  readonly ending?: EndingPolicy | undefined
 }
 
 /** A supervised program. */
@@ -105,6 +117,7 @@ export function createProgram(init: ProgramInit): Program {
   const { directory, colour = 'blue', log, now } = init
   const machine = createSupervisor(init.random)
   const output = createProgramLog(directory, log, colour)
+  const status = new ExitStatus(directory, colour)
   const life = new AbortController()
   const recovery = createRunRecovery(directory, colour, init.files, life.signal, log)
   const runs = new RunTracker({
@@ -155,7 +168,7 @@ export function createProgram(init: ProgramInit): Program {
 
   const changed = (): void => {
     const { state, reason } = machine.view()
-    if (state === 'backoff') log.warn(reason)
+    if (state === 'backoff' || state === 'failed') log.warn(reason)
     else log.info({ pid: runs.pid }, reason)
     init.onChange()
     waiters.recheck()
@@ -173,23 +186,30 @@ export function createProgram(init: ProgramInit): Program {
       await recovery.begin(name, next.cwd, detailsOf(next))
       return invoked
     }
-    const spawned = await spawnRun(name, { ...next, invocation }, directory, output)
+    const spawned = await spawnRun(name, { ...next, invocation }, directory, { output, status })
     if ('why' in spawned) return input({ type: 'ended', run, ...spawned })
     const { process, ended } = spawned
-    const processes = runs.track(run, name, process, next.stopMethod)
+    runs.track(run, name, process, next.stopMethod)
     await recovery.recordRun(name, next.cwd, process, { ...detailsOf(next), outputFrom: from })
     input({ type: 'spawned', run })
-    void ended.then(async ending => {
-      const isUnasked = ending.why === 'exit 0' && machine.view().state === 'running'
-      const detached = isUnasked && (await processes.scan().catch(() => [])).length > 0
-      await exited(run, { ...ending, detached })
-    })
+    void ended.then(ending => exited(run, ending))
   }
 
-  const exited = async (run: number, ending: Ending): Promise<void> => {
-    const isUnasked = machine.view().state === 'running' && machine.view().run === run
-    const cause = isUnasked ? await spec?.exitCause?.().catch(() => undefined) : undefined
-    input({ type: 'ended', run, ...ending, ...(cause && { cause, why: `out of memory, ${ending.why}` }) })
+  const exited = async (run: number, found: Ending): Promise<void> => {
+    const isUnasked = (): boolean =>
+      machine.view().state === 'running' && machine.view().run === run && !life.signal.aborted
+    const detached = found.code === 0 && isUnasked() && (await runs.processes().catch(() => [])).length > 0
+    const cause = isUnasked() ? await spec?.exitCause?.().catch(() => undefined) : undefined
+    const ending = { ...found, detached, ...(cause && { cause, why: `out of memory, ${found.why}` }) }
+    const outcome = isUnasked() ? await spec?.ending?.exited(ending) : undefined
+    if (isUnasked()) await status.clear()
+    input({ type: 'ended', run, ...ending, outcome })
+  }
+
+  /** Returns how a run ended that was not a child of this daemon. */
+  const reportedEnding = async (): Promise<Ending | undefined> => {
+    const code = await status.read().catch(() => undefined)
+    return code === undefined ? undefined : endingOf(code, null)
   }
 
   /** Adopts a process that an earlier daemon started, and tracks it as the current run. */
@@ -197,7 +217,8 @@ export function createProgram(init: ProgramInit): Program {
     const run = machine.view().run + 1
     runs.track(run, name, process, stopMethod ?? spec?.stopMethod)
     input({ type: 'adopt' })
-    runs.own(runs.watch(run, process, () => void exited(run, { why: 'it is gone' })))
+    const onGone = async (): Promise<void> => exited(run, (await reportedEnding()) ?? { why: 'it is gone' })
+    runs.own(runs.watch(run, process, () => void onGone()))
   }
 
   const tail = async (bytes: number, redact: Redact | undefined, from: number): Promise<string> => {
@@ -210,7 +231,11 @@ export function createProgram(init: ProgramInit): Program {
       lastGrace = grace
       const recorded = await recovery.variables()
       const found = await recovery.findRunning(grace, next.uid ?? process.getuid?.())
-      if (found === undefined) return program.start(next)
+      if (found === undefined) {
+        const ending = next.ending?.outcome() === undefined ? await reportedEnding() : undefined
+        if (ending !== undefined) await next.ending?.exited({ ...ending, detached: recovery.foundOrphans() })
+        return program.start(next)
+      }
       if (found.cwd !== next.cwd) {
         await program.endLeftover(grace)
         return program.start(next)
@@ -240,12 +265,15 @@ export function createProgram(init: ProgramInit): Program {
     },
     async start(next) {
       spec = next
+      const outcome = next.ending?.outcome()
+      if (outcome !== undefined) return input({ type: 'skip', outcome })
       outputFrom = output.end().catch(() => 0)
       input({ type: 'start' })
       await waiters.until(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
     },
     async stop(grace) {
       lastGrace = grace
+      if (spec?.ending !== undefined) await status.clear()
       const hurry = setTimeout(() => runs.sweep?.processes.kill(), grace)
       input({ type: 'stop', grace })
       await waiters.until(() => life.signal.aborted || machine.view().state === 'stopped')
@@ -277,6 +305,12 @@ export function createProgram(init: ProgramInit): Program {
   return program
 }
 
+const endingOf = (code: number | null, signal: string | null): Ending => ({
+  why: signal ?? `exit ${code}`,
+  code: code ?? undefined,
+  cause: BAD_COMMAND_CODES.includes(code ?? 0) ? 'bad-command' : undefined,
+})
+
 const detailsOf = (spec: ProgramSpec): RunDetails => ({ variables: spec.variables?.(), stopMethod: spec.stopMethod })
 
 /**
@@ -285,30 +319,32 @@ const detailsOf = (spec: ProgramSpec): RunDetails => ({ variables: spec.variable
  */
 async function spawnRun(
   name: string,
-  { invocation, cwd }: ProgramSpec,
+  { invocation, cwd, ending }: ProgramSpec,
   directory: string,
-  output: ProgramLog,
+  { output, status }: { readonly output: ProgramLog; readonly status: ExitStatus },
 ): Promise<Ending | { process: ProcessIdentity; ended: Promise<Ending> }> {
   let child: ChildProcess
+  let statusFile: FileHandle | undefined
   try {
     const { env, isolated, ...invoked } = await invocation()
     const environment = environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated)
-    const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
-    child = withDescriptors({ name, directory, log: await output.open(invoked.account?.uid) }, spawn)
+    statusFile = ending && (await status.create())
+    const command = statusFile === undefined ? invoked.command : reportingExit(invoked.command)
+    const spawn = await prepareSpawn({ ...invoked, command, cwd, env: environment })
+    const log = await output.open(invoked.account?.uid)
+    child = withDescriptors({ name, directory, log, status: statusFile?.fd }, spawn)
   } catch (error) {
     return {
       why: (error as Error).message,
       cause: error instanceof MissingProgramError ? 'bad-command' : 'not-started',
     }
+  } finally {
+    // Do not wait, or the child could exit before anything listens for that.
+    void statusFile?.close().catch(() => undefined)
   }
   child.unref()
   const ended = new Promise<Ending>(resolve => {
-    child.once('exit', (code, signal) =>
-      resolve({
-        why: signal ?? `exit ${code}`,
-        cause: BAD_COMMAND_CODES.includes(code ?? 0) ? 'bad-command' : undefined,
-      }),
-    )
+    child.once('exit', (code, signal) => resolve(endingOf(code, signal)))
     child.once('error', error => resolve({ why: error.message, cause: 'not-started' }))
   })
   if (child.pid === undefined) return ended

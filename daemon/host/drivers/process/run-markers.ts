@@ -17,13 +17,21 @@ const MARKER_FD = 47
 
 const markerName = (run: string): string => `fleet-run-${run}`
 
-/** Calls `spawn` with a new run's descriptors: the log, and an empty, unlinked marker file named after the run. */
+/**
+ * Calls `spawn` with a new run's descriptors: the log, any file for its exit status, and an empty, unlinked marker file
+ * named after the run.
+ */
 export function withDescriptors<T>(
-  run: { readonly name: string; readonly directory: string; readonly log: number },
+  run: {
+    readonly name: string
+    readonly directory: string
+    readonly log: number
+    readonly status?: number | undefined
+  },
   spawn: (stdio: ('ignore' | number)[]) => T,
 ): T {
   const marker = openMarker(join(run.directory, markerName(run.name)))
-  const stdio: ('ignore' | number)[] = ['ignore', run.log, run.log]
+  const stdio: ('ignore' | number)[] = ['ignore', run.log, run.log, ...(run.status === undefined ? [] : [run.status])]
   try {
     return spawn(marker === undefined ? stdio : [...stdio, ...Array(MARKER_FD - stdio.length).fill('ignore'), marker])
   } finally {

@@ -23,6 +23,8 @@ export interface RunRecovery {
   flush(): Promise<void>
   clear(): Promise<void>
   findRunning(grace: number, uid?: number): ReturnType<ProgramRecord['find']>
+  /** Whether `findRunning` had to stop processes that the program had left behind. */
+  foundOrphans(): boolean
 }
 
 export function createRunRecovery(
@@ -35,6 +37,7 @@ export function createRunRecovery(
   const record = createProgramRecord(join(directory, colouredName(colour, PROGRAM_FILE)), files)
   /** Retries saving the current run's record. Set only after a failed save. */
   let recordAgain: (() => Promise<void>) | undefined
+  let foundOrphans = false
 
   /** Returns whether a write succeeded. Errors are only logged, so that a program can still start on a full disk. */
   const recorded = (work: Promise<void>): Promise<boolean> =>
@@ -67,6 +70,7 @@ export function createRunRecovery(
     const orphans = new RunProcesses({ name, directory, leader: process ?? undefined, isOrphaned: true, stopMethod })
     const pids = (await orphans.scan()).map(({ pid }) => pid)
     if (pids.length === 0) return undefined
+    foundOrphans = true
     log.warn({ pids }, 'the program exited and left child processes running; stopping them before continuing')
     await orphans.endWithin(grace, signal)
     return undefined
@@ -90,5 +94,6 @@ export function createRunRecovery(
       if (!signal.aborted) await record.clear()
     },
     findRunning,
+    foundOrphans: () => foundOrphans,
   }
 }

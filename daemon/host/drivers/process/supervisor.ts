@@ -9,9 +9,16 @@ export type ExitCause = 'out-of-memory'
 
 export interface Ending {
   readonly why: string
+  readonly code?: number | undefined
   /** Whether the main process exited with 0 and left other processes running. */
   readonly detached?: boolean
   readonly cause?: ProgramExit['cause']
+}
+
+/** How a program has ended that is not started again. */
+export interface Outcome {
+  readonly state: 'completed' | 'failed'
+  readonly reason: string
 }
 
 /** An input to the supervisor. `run` numbers each start of the program; inputs about an earlier run are ignored. */
@@ -19,11 +26,13 @@ export type SupervisorInput =
   | { readonly type: 'start' }
   /** A program that an earlier daemon started is still running. Valid only in the `stopped` state. */
   | { readonly type: 'adopt' }
+  /** Takes the place of `start` for a program that has ended earlier. Valid only in the `stopped` state. */
+  | { readonly type: 'skip'; readonly outcome: Outcome }
   /** `grace`: milliseconds between the stop signal and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
   | { readonly type: 'spawned'; readonly run: number }
-  /** The program could not be started, or its main process exited. */
-  | ({ readonly type: 'ended'; readonly run: number } & Ending)
+  /** The program could not be started, or its main process exited. With an `outcome`, it is not restarted. */
+  | ({ readonly type: 'ended'; readonly run: number; readonly outcome?: Outcome | undefined } & Ending)
   /** Answer to `terminate`: no process of the run is left. */
   | { readonly type: 'gone'; readonly run: number }
   | { readonly type: 'wake' }
@@ -41,7 +50,7 @@ export type SupervisorEffect =
   | { readonly type: 'changed' }
 
 type State =
-  | { readonly at: 'stopped'; readonly reason: string }
+  | { readonly at: 'stopped' | Outcome['state']; readonly reason: string }
   | { readonly at: 'starting'; readonly failures: number; readonly after: string | undefined }
   | { readonly at: 'running'; readonly failures: number; readonly since: Millis }
   | { readonly at: 'backoff'; readonly failures: number; readonly until: Millis; readonly reason: string }
@@ -63,8 +72,8 @@ export interface Supervisor {
 
 /**
  * The state machine that starts, stops and restarts one program. It guarantees that runs never overlap, that a stopped
- * program stays stopped until the next `start`, and that a program that exits is restarted with backoff. `now` must be
- * monotonic.
+ * program stays stopped until the next `start`, and that a program that exits is restarted with backoff unless it
+ * has an outcome. `now` must be monotonic.
  */
 export function createSupervisor(random: Random): Supervisor {
   let state: State = { at: 'stopped', reason: 'the program has not been started' }
@@ -100,6 +109,8 @@ export function createSupervisor(random: Random): Supervisor {
     switch (state.at) {
       case 'stopped':
       case 'backoff':
+      case 'completed':
+      case 'failed':
         return spawn(0)
       case 'starting':
       case 'running':
@@ -117,6 +128,8 @@ export function createSupervisor(random: Random): Supervisor {
       case 'stopped':
         return
       case 'backoff':
+      case 'completed':
+      case 'failed':
         return retire(false)
       case 'starting':
         return enter({ at: 'stopping', stage: 'spawning', grace, killAt: null, again: false })
@@ -139,7 +152,17 @@ export function createSupervisor(random: Random): Supervisor {
     else if (state.at === 'stopping' && state.stage === 'spawning') terminate(now, state.grace, state.again)
   }
 
-  const ended = (now: Millis, { why, detached = false, cause }: Ending): void => {
+  const conclude = (now: Millis, { state: at, reason }: Outcome): void => {
+    const ranFor = state.at === 'running' ? now - state.since : 0
+    lastExit = at === 'failed' ? { run, at: now, ranFor, reason, isFinal: true } : undefined
+    enter({ at, reason })
+  }
+
+  const ended = (now: Millis, { why, detached = false, cause }: Ending, outcome: Outcome | undefined): void => {
+    if (outcome !== undefined && state.at === 'running') {
+      effects.push({ type: 'sweep', run })
+      return conclude(now, outcome)
+    }
     switch (state.at) {
       case 'starting':
       case 'running': {
@@ -163,6 +186,8 @@ export function createSupervisor(random: Random): Supervisor {
         return
       case 'stopped':
       case 'backoff':
+      case 'completed':
+      case 'failed':
         return
       default:
         return state satisfies never
@@ -190,12 +215,14 @@ export function createSupervisor(random: Random): Supervisor {
         if (state.at !== 'stopped') return
         run += 1
         return enter({ at: 'running', failures: 0, since: now })
+      case 'skip':
+        return state.at === 'stopped' ? conclude(now, input.outcome) : undefined
       case 'stop':
         return stop(now, input.grace)
       case 'spawned':
         return input.run === run ? spawned(now) : undefined
       case 'ended':
-        return input.run === run ? ended(now, input) : undefined
+        return input.run === run ? ended(now, input, input.outcome) : undefined
       case 'gone':
         if (input.run === run && state.at === 'stopping' && state.stage !== 'spawning') retire(state.again)
         return
@@ -221,6 +248,8 @@ function reasonOf(state: State): string {
   switch (state.at) {
     case 'stopped':
     case 'backoff':
+    case 'completed':
+    case 'failed':
       return state.reason
     case 'starting':
       return state.after === undefined ? 'the program is being started' : `${state.after} and is being restarted`

@@ -9,11 +9,12 @@ import type { ActiveSettings } from '../driver.ts'
 import { configureIngress } from '../ingress.ts'
 import { addressIn, forwardsOf, type PrivateInstance, subnetAround } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
-import { createProgram, type Program, type ProgramSpec } from '../process/program.ts'
+import { createProgram, type EndingPolicy, type Program, type ProgramSpec } from '../process/program.ts'
 import { DEFAULT_STOP } from '../process/stop-order.ts'
-import type { ProgramHost, ProgramInstance, Variables } from '../runtime.ts'
+import type { ProgramHost, ProgramInstance, Runtime, Variables } from '../runtime.ts'
 import { VariableFollower } from '../variables/follower.ts'
 import { expandRun, type Workload } from '../workload.ts'
+import { COMPLETED, type Outcomes } from './outcomes.ts'
 import type { Workloads } from './workloads.ts'
 
 const RESOLVE_RETRY_MS = 15_000
@@ -28,6 +29,7 @@ export interface LayerParts {
   readonly context: RunnerContext
   readonly workloads: Workloads
   readonly data: ProgramData
+  readonly outcomes: Outcomes
   /** The settings that apply while no image is installed. */
   readonly defaults: RunSettings
 }
@@ -84,7 +86,13 @@ export class Instance implements MonitoredProgram {
     return this.started?.instance.run ?? this.workload()?.run ?? this.layer.defaults
   }
 
+  /** Whether the program has ended, and is not started again. */
+  hasEnded(): boolean {
+    return ['completed', 'failed'].includes(this.program.state().state)
+  }
+
   services(): ActiveSettings['services'] {
+    if (this.program.state().state === 'completed') return []
     return Object.entries(this.run().services).flatMap(([name, { checks: _, ...service }]) => {
       const port = service.port === settings.OWN_PORT ? this.port : service.port
       // Without an address, the service would be announced at the host's.
@@ -95,7 +103,7 @@ export class Instance implements MonitoredProgram {
 
   onNetwork(isServing: boolean): PrivateInstance | undefined {
     const { subnet, address } = this.started?.instance.attached ?? this.adoptedAt ?? {}
-    if (subnet === undefined || address === undefined) return undefined
+    if (subnet === undefined || address === undefined || this.hasEnded()) return undefined
     const servicePorts = this.services().map(({ port, protocol }) => ({ port, protocol }))
     const run = this.started?.instance.run ?? expandRun(this.run(), this.adoptedAt!.variables)
     return { subnet, address, isServing, servicePorts, forwards: isServing ? forwardsOf(run) : [] }
@@ -104,7 +112,7 @@ export class Instance implements MonitoredProgram {
   /** The environment for hooks and checks. `image` is the one that they are run for. */
   shell(image: Digest): CheckShell | undefined {
     if (this.workload()?.runtime === 'nothing') return { cwd: this.layer.init.directory, env: {} }
-    const shell = this.started?.shell
+    const shell = this.hasEnded() ? undefined : this.started?.shell
     return shell && { ...shell, env: { ...shell.env, FLEET_IMAGE: image } }
   }
 
@@ -144,6 +152,9 @@ export class Instance implements MonitoredProgram {
     const spec = this.spec()
     if (spec === undefined) this.monitor.update()
     else await this.program.start(spec)
+    // The run of a one-shot app may have left data, which no start has looked for.
+    if (this.workload()?.run.oneShot && this.place()?.slot === this.layer.context.slots.current().slot)
+      await this.layer.data.watch([])
   }
 
   async stop(): Promise<void> {
@@ -327,6 +338,24 @@ export class Instance implements MonitoredProgram {
       onUnrecorded: variables => this.resolveAdopted(variables),
       stop: runtime.stop && (() => runtime.stop!(this.run(), colour)),
       exitCause: async () => runtime.exitCause?.(colour),
+      ending: this.endingPolicy(place.digest, workload.run, runtime),
+    }
+  }
+
+  private endingPolicy(image: Digest, run: RunSettings, runtime: Runtime): EndingPolicy | undefined {
+    const { outcomes, init } = this.layer
+    const { oneShot, restart = 'always' } = run
+    if (restart === 'always' && oneShot === undefined) return undefined
+    return {
+      // A host takes a one-shot release only after its command has succeeded, as the deploy's pre-deploy command.
+      outcome: () => (oneShot === undefined ? outcomes.of(image) : COMPLETED),
+      exited: async ending => {
+        if (await runtime.wasInterrupted?.(this.colour).catch(() => true)) return undefined
+        const outcome = await outcomes.exited(image, restart, ending)
+        if (outcome !== undefined)
+          await runtime.stopped(this.colour).catch(err => init.log.warn({ err }, 'cannot clean up after the program'))
+        return outcome
+      },
     }
   }
 }

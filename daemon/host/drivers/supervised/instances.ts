@@ -122,6 +122,9 @@ export class Instances implements OverlapSteps {
   async isPossible(image: Digest): Promise<boolean> {
     const { workloads, context, init, data } = this.layer
     if (!settings.startsFirst(workloads.desired(image).run.order, data.report())) return false
+    const { networkMode, usesFleetPort } = workloads.desired(image).run
+    // On the host's interfaces, both containers would listen on the same ports.
+    if (this.current.hasEnded() || (networkMode === 'host' && usesFleetPort !== true)) return false
     // The old instance serves nobody, and its fault would count against the new one.
     if (init.host.ports?.problem(init.layer) !== undefined) return false
     const owner = await this.current.dataOwner().catch(() => undefined)
@@ -141,6 +144,7 @@ export class Instances implements OverlapSteps {
       const pin = await workloads.pinFor(image, options)
       if (to !== from) await workloads.activate(pin.workload, image)
       if (pin !== workloads.pins.get(image)) await workloads.pins.set(image, pin)
+      await this.layer.outcomes.begin(image, pin.workload.run.restart, options)
       if (to !== from) await context.slots.markUsed(to)
       await this.second.program.beginTrial()
       await this.save({ colour: this.record.colour, overlap: { phase: 'trial', from, to } })

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import type { Digest, RunSettings } from '../../../../protocol/index.ts'
+import { type Digest, type RunSettings, settings } from '../../../../protocol/index.ts'
 import { span } from '../../../../protocol/input/duration.ts'
 import { syncDirectory, writeDurably } from '../../../base/state/index.ts'
 import type { DriverRunner, PerImageSettings, RunnerContext } from '../base-driver.ts'
@@ -9,7 +9,7 @@ import type { CheckShell } from '../checks/health.ts'
 import type { HealthReport } from '../checks/monitor.ts'
 import { ENGINE_FILES } from '../container/container-runtime.ts'
 import { ProgramData } from '../data/program-data.ts'
-import type { FlipOptions } from '../driver.ts'
+import type { FlipOptions, NameSteps } from '../driver.ts'
 import { assertForwardsAreFree, networkPlaceOf } from '../private-network.ts'
 import type { Pin } from '../slots/pinned-settings.ts'
 import type { Sharing } from '../slots/slot-writer.ts'
@@ -17,6 +17,7 @@ import { type TaskSource, Tasks } from '../tasks/tasks.ts'
 import { DEFAULT_RUN, expandRun, isSameWorkload, type Workload } from '../workload.ts'
 import type { SupervisedInit } from './instance.ts'
 import { Instances } from './instances.ts'
+import { Outcomes } from './outcomes.ts'
 import { Workloads } from './workloads.ts'
 
 /** Once a program has been healthy for this long, its run settings count as known to work. See `followHealth`. */
@@ -33,6 +34,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly tasks: Tasks | undefined
   readonly data: ProgramData
   readonly overlap: Instances
+  readonly names: NameSteps | undefined
+  private readonly outcomes: Outcomes
   private readonly workloads: Workloads
   private readonly instances: Instances
   private reportedProblem: string | undefined
@@ -51,11 +54,13 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       owners: configured === undefined ? init.host.dataOwners : undefined,
       onChange: context.changed,
     })
+    this.outcomes = new Outcomes(init)
     const parts = {
       init,
       context,
       workloads: this.workloads,
       data: this.data,
+      outcomes: this.outcomes,
       defaults: configured?.run ?? DEFAULT_RUN,
     }
     this.instances = new Instances(parts, () => {
@@ -64,11 +69,16 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     })
     this.overlap = this.instances
     this.tasks = configured === undefined ? new Tasks(init.directory, this.taskSource(), init.log) : undefined
+    this.names = this.tasks && {
+      reserve: (image, signal) => this.reserveNames(image, signal),
+      release: () => context.inTurn(() => this.releaseNames()),
+    }
   }
 
   async start(): Promise<void> {
     await this.workloads.pins.load()
     await this.data.load()
+    await this.outcomes.load()
     await this.instances.load()
     await this.workloads.pinMissing()
     await this.tasks?.load()
@@ -94,17 +104,41 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.instances.serving.restart()
   }
 
-  async verify(image: Digest, signal: AbortSignal): Promise<void> {
-    const { workloads, context } = this
+  rerun(image: Digest): Promise<void> {
+    return this.outcomes.forget(image)
+  }
+
+  /** Throws unless this host can run the image, and its signer may give the app all that it asks for. */
+  private async reserveNames(image: Digest, signal: AbortSignal): Promise<void> {
+    const { workloads, init } = this
     const workload = workloads.desired(image)
     await workloads.runtimes.verify(workload)
     const installed = [workloads.current(), workloads.pinned(image)]
-    await this.init.host.isolation?.verify({ layer: this.init.layer, image, workload, installed }, signal)
+    await init.host.isolation?.verify({ layer: init.layer, image, workload, installed }, signal)
+    const place = networkPlaceOf(init.layer, workload)
+    signal.throwIfAborted()
+    // The running release keeps its name servers.
+    if (place !== undefined) await init.host.network?.attach({ ...place, nameServers: undefined })
+  }
+
+  private async releaseNames(): Promise<void> {
+    if (this.tasks?.isPreDeploying() === true || this.instances.all.length > 1) return
+    const workload = this.workloads.current()
+    const place = workload && networkPlaceOf(this.init.layer, workload)
+    const uid = place?.runtime === 'process' ? await this.instances.current.dataOwner() : undefined
+    await this.init.host.network?.retain(this.init.layer, place, uid)
+  }
+
+  async verify(image: Digest, signal: AbortSignal): Promise<void> {
+    const { workloads, context } = this
+    const workload = workloads.desired(image)
+    await this.reserveNames(image, signal)
     await this.init.host.secrets.resolve(workload.secrets, signal)
     await assertForwardsAreFree(expandRun(workload.run, await this.init.host.variables()), this.instances.current.run())
     // fleetd 0.3 would run the saved settings without understanding them.
     const { usesFleetPort, order, network } = workload.run
-    if ((usesFleetPort ?? order ?? network) !== undefined) await this.init.host.forbidDowngrade?.()
+    if ((usesFleetPort ?? order ?? network) !== undefined || settings.hasNewerOptions(workload.run))
+      await this.init.host.forbidDowngrade?.()
     // The second instance of an earlier update may still be stopping, in the slot that is about to be filled.
     if (this.instances.all.length > 1) await context.inTurn(() => this.instances.end(signal))
     await this.tasks?.vacate([context.slots.current().directory, context.slots.directoryOf(image)], signal)
@@ -129,7 +163,9 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async flip(image: Digest, _signal: AbortSignal, options: FlipOptions): Promise<void> {
-    return this.switchTo(image, await this.workloads.pinFor(image, options))
+    const pin = await this.workloads.pinFor(image, options)
+    await this.outcomes.begin(image, pin.workload.run.restart, options)
+    return this.switchTo(image, pin)
   }
 
   async remove(drain: () => Promise<void>): Promise<void> {
@@ -150,25 +186,23 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (digest !== undefined && before !== undefined) await this.switchTo(digest, { workload: before, proven: true })
   }
 
-  async settle(): Promise<void> {
+  async settle(failed: boolean): Promise<void> {
     const { slots, stopping } = this.context
     const { pins, runtimes } = this.workloads
     await this.instances.settle(stopping)
     const { digest } = slots.current()
     const workload = digest && this.workloads.current()
-    if (this.tasks?.isPreDeploying() !== true) {
-      const place = workload && networkPlaceOf(this.init.layer, workload)
-      const uid = place?.runtime === 'process' ? await this.instances.current.dataOwner() : undefined
-      await this.init.host.network?.retain(this.init.layer, place, uid)
-    }
+    await this.releaseNames()
     // If the layer has no image any more, keep its saved run settings: a restarted daemon needs them to find the
     // layer's data and logs.
     if (digest === undefined) return
+    if (!failed) await this.outcomes.deployed(digest)
     // Clean up after an undeploy, unless the next deploy is already running its pre-deploy command.
     if (workload?.runtime === 'nothing' && this.tasks?.isPreDeploying() !== true) {
       await this.tasks?.stopAll()
       await slots.clearOthers()
       await this.data.forget()
+      await this.outcomes.clear()
     }
     if (workload?.purge === true) {
       await this.data.purge()
@@ -199,6 +233,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       changed: comparable && !isSameWorkload(workload, this.configured),
       outdated: current.outdated,
       undeployed,
+      isOneShot: run.oneShot !== undefined,
     }
   }
 
@@ -224,6 +259,9 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (workload === undefined) return []
     const { state, pid, lastExit } = this.instances.current.program.state()
     const warnings = await this.workloads.runtimes.warnings(workload, state === 'running' ? pid : undefined)
+    const { services, ports, oneShot } = workload.run
+    if (state === 'completed' && oneShot === undefined && ports.length + Object.keys(services).length > 0)
+      warnings.push(`the program has completed, so nothing serves its ports; run "fleetctl restart ${this.init.layer}"`)
     if (lastExit?.cause !== 'out-of-memory' || state !== 'running') return warnings
     const ago = span((this.init.now?.() ?? performance.now()) - lastExit.at)
     return [...warnings, `the program ran out of memory ${ago} ago, and was restarted`]
@@ -317,7 +355,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
         if (slot !== slots.current().directory) await workloads.runtimes.of(workload)!.activate(instance)
         return instance
       },
-      oneOff: (runtime, id, directory) => workloads.runtimes.of({ runtime })!.oneOff(id, directory),
+      oneOff: (runtime, ...rest) => workloads.runtimes.of({ runtime })!.oneOff(...rest),
     }
   }
 

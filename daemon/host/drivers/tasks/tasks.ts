@@ -29,6 +29,14 @@ import {
 /** Returns the path of a job's log. Each job has a separate log, because a log allows only one writer. */
 export const jobLogOf = (directory: string, job: string): string => join(directory, 'jobs', `${job}.log`)
 
+/** Returns what a deploy runs before any host changes. For a one-shot app, that is the app's own command. */
+export const preDeployCommandOf = ({
+  preDeploy,
+  oneShot,
+  command,
+}: RunSettings): { readonly command: RunSettings['command']; readonly timeout: number } | undefined =>
+  oneShot === undefined ? preDeploy : { command, ...oneShot }
+
 export type Terminal = TerminalSize & { readonly name: string }
 
 /** Gives tasks access to the releases in a layer's slots. */
@@ -37,7 +45,7 @@ export interface TaskSource {
   release(image: Digest): { slot: string; runtime: TaskRecord['runtime']; run: RunSettings } | undefined
   /** Resolves a release with this host's variables and secrets. `command` replaces the release's own command. */
   instance(image: Digest, command: RunSettings['command']): Promise<ProgramInstance>
-  oneOff(runtime: TaskRecord['runtime'], id: string, directory: string): OneOff
+  oneOff(runtime: TaskRecord['runtime'], id: string, directory: string, isMain?: boolean): OneOff
 }
 
 export interface Task {
@@ -112,7 +120,7 @@ export class Tasks {
    */
   startJob(image: Digest, run: LocalRun): JobTask {
     const settings = this.settingsOf(image)
-    const job = run.job === PRE_DEPLOY ? settings?.preDeploy : settings?.jobs?.[run.job]
+    const job = run.job === PRE_DEPLOY ? settings && preDeployCommandOf(settings) : settings?.jobs?.[run.job]
     const id = newId()
     const instance = (): Promise<ProgramInstance> => this.source.instance(image, job!.command)
     const { task, started } = this.begin(id, { image, instance, job: { run, timeoutMs: job?.timeout ?? 0 } })
@@ -204,7 +212,8 @@ export class Tasks {
     const { slot, runtime } = release
     const directory = join(this.root, id)
     await mkdir(directory, { recursive: true, mode: 0o700 })
-    const oneOff = this.source.oneOff(runtime, id, directory)
+    const isMain = request.job?.run.job === PRE_DEPLOY && release.run.oneShot !== undefined
+    const oneOff = this.source.oneOff(runtime, id, directory, isMain)
     let child: ChildProcess | undefined
     try {
       const spec = await this.specOf(id, request, oneOff)

@@ -91,3 +91,17 @@ test('a copy of a WireGuard key does not cut off the host that has had it', () =
   expect(faultsOf(topology)).toEqual(['a same-key', 'b same-key'])
   expect(topology.targets.get('db.shop.stack')).toEqual(['10.48.2.18'])
 })
+
+test("an alias is shared by the stack's apps that have it, but never takes an app's own name", () => {
+  const { targets } = seenBySelf([
+    host('a', 1, [{ aliases: ['web', 'sql'] }]),
+    host('b', 2, [{ name: 'replica', aliases: ['sql'] }]),
+    host('c', 3, [{ stack: 'blog', aliases: ['sql', 'web.shop'] }]),
+  ])
+  expect(Object.fromEntries(targets)).toEqual({
+    'web.shop.stack': ['10.48.0.18'],
+    'db.shop.stack': ['10.48.1.18'],
+    'replica.shop.stack': ['10.48.2.18'],
+    'sql.shop.stack': ['10.48.1.18', '10.48.2.18'],
+  })
+})
