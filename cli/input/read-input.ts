@@ -10,6 +10,12 @@ export async function readUpTo(
   maxBytes: number,
   signal?: AbortSignal,
 ): Promise<Buffer | undefined> {
+  const bytes = await readStart(source, maxBytes, signal)
+  return bytes.byteLength > maxBytes ? undefined : bytes
+}
+
+/** Like `readUpTo`, but returns what it has read, which is more than `maxBytes` if the source is too large. */
+export async function readStart(source: string | Readable, maxBytes: number, signal?: AbortSignal): Promise<Buffer> {
   const stream = typeof source === 'string' ? createReadStream(source) : source
   if (signal !== undefined) addAbortSignal(signal, stream)
   const parts: Buffer[] = []
@@ -17,7 +23,7 @@ export async function readUpTo(
   for await (const part of stream) {
     parts.push(Buffer.from(part))
     size += parts.at(-1)!.byteLength
-    if (size > maxBytes) return undefined
+    if (size > maxBytes) break
   }
   return Buffer.concat(parts)
 }

@@ -2,13 +2,13 @@ import type * as z from 'zod'
 import { FleetError } from '../../protocol/errors.ts'
 import { durationRounding } from '../../protocol/input/duration.ts'
 import { characterHint } from '../../protocol/input/text.ts'
-import { parseYaml } from '../../protocol/input/yaml.ts'
+import { parseYaml, tooLarge } from '../../protocol/input/yaml.ts'
 import { nearest } from '../../protocol/nearest.ts'
 import { coerce, isRecord } from '../../protocol/settings/coerce.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../output/text.ts'
 import { printWarnings } from '../output/warnings.ts'
-import { readUpTo } from './read-input.ts'
+import { readStart } from './read-input.ts'
 
 const MAX_PROBLEMS = 20
 /** The maximum number of problems to examine. Finding each one's line number and similar keys is slow. */
@@ -45,22 +45,30 @@ export interface YamlFile {
 
 /** Reads and parses a YAML file, or throws `bad-input`. `named` is a prefix for read errors, such as "--file ". */
 export async function openYaml(file: string, named = ''): Promise<YamlFile> {
-  const bytes = await readUpTo(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
+  const bytes = await readStart(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError(
       'bad-input',
       `${named}${file}: ${error.code === 'ENOENT' ? 'there is no such file' : error.message}`,
     )
   })
-  if (bytes === undefined)
-    throw new FleetError('bad-input', `${named}${file}: it is larger than 1 MiB, the limit for a settings file`)
+  if (bytes.byteLength > MAX_FILE_BYTES) throw tooLarge(named + file, bytes, MAX_FILE_BYTES)
   const { content, warnings, lineOf } = parseYaml(file, bytes)
+  return settingsFile(file, { content, warnings, placeOf: path => `${file}:${lineOf(path)}` })
+}
+
+/** Treats settings as the content of `file`, wherever they came from. */
+export function settingsFile(
+  file: string,
+  { content, warnings, placeOf }: Pick<YamlFile, 'content' | 'placeOf'> & { readonly warnings: readonly string[] },
+): YamlFile {
+  const lineOf = (place: string): number => Number(place.slice(place.lastIndexOf(':') + 1))
   const refusal = (problems: readonly Finding[]): FleetError => {
     const [first, ...more] = problems
       .slice(0, MAX_PLACED)
-      .map(({ path, text }) => ({ line: lineOf(path), text }))
-      .sort((a, b) => a.line - b.line)
+      .map(({ path, text }) => ({ place: placeOf(path), text }))
+      .sort((a, b) => lineOf(a.place) - lineOf(b.place))
       .slice(0, MAX_PROBLEMS)
-      .map(({ line, text }) => `${file}:${line}: ${text}`)
+      .map(({ place, text }) => `${place}: ${text}`)
     return new FleetError('bad-input', first!, more.length > 0 ? { detail: { more } } : {})
   }
   return {
@@ -69,13 +77,13 @@ export async function openYaml(file: string, named = ''): Promise<YamlFile> {
     refusal,
     warningsFor(result, more = []) {
       const losses = [...lossesIn(content, result, []), ...more.slice(0, MAX_PLACED)].map(
-        ({ path, text }) => `${file}:${lineOf(path)}: ${text}`,
+        ({ path, text }) => `${placeOf(path)}: ${text}`,
       )
       const all = [...warnings, ...losses].map(plain)
       const rest = all.length - MAX_PROBLEMS
       return rest > 0 ? [...all.slice(0, MAX_PROBLEMS), `${file}: ${rest} more warnings`] : all
     },
-    placeOf: path => `${file}:${lineOf(path)}`,
+    placeOf,
     check(schema, value = coerce(schema, content)) {
       const { data, problems } = attempt(schema, value)
       if (problems.length > 0) throw refusal(problems)

@@ -53,6 +53,15 @@ export function parseYamlDocument(
   return { document, warnings: placed(warnings), lineAt }
 }
 
+/** The error for a file that goes on past `maxBytes`, a whole number of MiB. `start` is what was read of it. */
+export function tooLarge(file: string, start: Uint8Array, maxBytes: number): FleetError {
+  const line = start.subarray(0, maxBytes).reduce((count, byte) => count + Number(byte === 0x0a), 1)
+  return new FleetError(
+    'bad-input',
+    `${file}:${line}: it is larger than ${maxBytes / 2 ** 20} MiB, the limit for a settings file`,
+  )
+}
+
 /** Rejects a file with too many tokens, brackets or aliases. It runs only the lexer, which needs almost no memory. */
 function assertSmall(file: string, text: string): void {
   const refusal = (excess: string): FleetError =>

@@ -1,45 +1,46 @@
-// Replaces each credential with a marker, so that no later step can write or print its value.
+// Recognizes credentials by their name or form. Every pattern runs in time linear in the length of the text.
 import { parseBoolean } from '../../../protocol/input/text.ts'
+import { isMarker } from './values.ts'
 
-/**
- * Matches a marker, the placeholder for a credential: its index between two NULs. Input that contains a NUL is
- * rejected, so input cannot imitate a marker.
- */
-export const MARKER: RegExp = /\0(\d+)\0/g
-/** The separator used to join a command's arguments for pattern matching. Regexes treat it as whitespace (`\s`). */
+/** Joins a command's arguments for pattern matching. Regexes treat it as whitespace (`\s`). */
 export const WORD_BREAK = '\u2028'
 
 const SECRET_WORD = /(PASSWORD|PASSWD|PASSPHRASE|SECRETS?|TOKEN|CREDENTIALS?|(API|ACCESS|SECRET|APP|MASTER)KEY)$/
 const SHORT_SECRET_WORD = /^(PASS|PWD|PW|KEYS?|SALT|PEPPER|REQUIREPASS|MASTERAUTH)$/
-const SECRET_LAST_WORD = /^(AUTH|COOKIE)$/
+const SECRET_LAST_WORD = /^(AUTH|COOKIE|PIN)$/
 /** Matches suffixes such as TTL in TOKEN_TTL, which show that a variable only describes a credential. */
 const DESCRIBING_WORD = new RegExp(
-  '^(FILE|PATH|DIR|URL|URI|ENDPOINT|HOST|PORT|NAME|USER|USERNAME|TTL|LIFETIME|EXPIR.*|IN|MINUTES|SECONDS|HOURS|DAYS|' +
-    'TIMEOUT|MIN|MAX|LENGTH|SIZE|LIMIT|TYPE|METHOD|ALGORITHM|ENCRYPTION|PREFIX|HEADER|ENABLED|PLUGIN|STDIN)$',
+  '^(FILE|PATH|DIR|FOLDER|URL|URI|ENDPOINT|HOST|HOSTNAME|PORT|NAME|USER|USERNAME|TTL|LIFETIME|EXPIR.*|IN|MINUTES|' +
+    'SECONDS|HOURS|DAYS|TIMEOUT|MIN|MAX|LENGTH|SIZE|LIMIT|TYPE|METHOD|ALGORITHM|ENCRYPTION|PREFIX|HEADER|ENABLED|' +
+    'PLUGIN|STDIN|VERSION|TAG|IMAGE|ENV|MODE|LEVEL|TZ|DB|DATABASE|DOMAIN|SERIALIZER|CONVERTER)$',
 )
 const PATH = /^(?:\.\.?|~)\/[\w./-]*$|^\/[a-z0-9_./-]+$/
+export const PRIVATE_KEY: RegExp = /-----BEGIN [A-Z ]{0,32}PRIVATE KEY/
 const SECRET_VALUES = [
-  /-----BEGIN [A-Z ]*PRIVATE KEY/,
+  PRIVATE_KEY,
   /^(AKIA[0-9A-Z]{16}|gh[opsu]_\w{20,}|github_pat_\w+|glpat-\S+|[rs]k[_-][\w-]{16,}|xox[a-z]-\S+|eyJ[\w-]+\.eyJ\S+)$/,
   /^https:\/\/(hooks\.slack\.com|discord(app)?\.com\/api\/webhooks)\//,
 ]
 
 const VALUE = `(?<value>(?<=${WORD_BREAK})[^${WORD_BREAK}]+|(?<=")[^"]+|(?<=')[^']+|[^\\s;&"']+)`
-/**
- * Patterns that find credentials inside longer text. If a pattern captures a `name`, the match counts only when that
- * name looks like a credential's.
- */
+/** Patterns whose group `value` is a credential inside longer text. */
 const EMBEDDED = [
-  /(?<=:\/\/[^\s/:@]{0,256}:)(?<value>[^\s/,]{1,1024}|(?!\d+[/,])[^\s@]{1,1024})(?=@)/g,
-  /(?<=:\/\/)(?<value>[\w-]{20,})(?=@)/g,
-  /(?<=^\w{1,64}:)(?<value>\S+)(?=@(tcp|unix)\()/g,
-  /(?<=;\s?(?<name>password|pwd)=)(?<value>[^;\u2028]+)/gi,
-  new RegExp(`(?<=(?<![\\w.-])(?<name>[\\w.-]{1,128})(=|": ?)["']?)${VALUE}`, 'g'),
-  new RegExp(`(?<=(^|\\s)--?(?<name>[\\w.-]{1,128})\\s["']?)(?!-)${VALUE}`, 'g'),
-  new RegExp(`(?<=(redis|valkey)-cli\\s(.{0,256}\\s)?-a\\s["']?)${VALUE}`, 'gs'),
-  new RegExp(`(?<=(mysql|mariadb)[a-z-]{0,8}\\s(.{0,256}\\s)?-p["']?)${VALUE}`, 'gs'),
-  /(?<=\bBearer |\s(-u|--user)\s["']?[\w.@-]{1,64}:)(?!\d+\b|\/\/)(?<value>[^\s"']+)/g,
+  /:\/\/[^\s/:@]{0,256}:(?<value>[^\s/,]{1,256}|(?!\d+[/,])[^\s@]{1,256})@/dg,
+  /:\/\/(?<value>[\w-]{20,256})@/dg,
+  /^\w{1,64}:(?<value>\S{1,256})@(tcp|unix)\(/dg,
+  /;\s?(password|pwd)=(?<value>[^;\u2028]+)/dgi,
+  new RegExp(`(redis|valkey)-cli\\s(.{0,256}?\\s)??-a\\s["']?${VALUE}`, 'dgs'),
+  new RegExp(`(mysql|mariadb)[a-z-]{0,8}\\s(.{0,256}?\\s)??-p["']?${VALUE}`, 'dgs'),
+  /(\bBearer |\s(-u|--user)\s["']?[\w.@\0-]{1,64}:)(?!\d+\b|\/\/)(?<value>[^\s"']+)/dg,
+  /(?<value>\$(apr1|2[abxy]|argon2id?|[156])\$[\w$./+=,-]{16,})/dg,
 ]
+/** Patterns for a name whose value follows. The value counts only if the name looks like a credential's. */
+const NAMED = [
+  /(?<![\w.-])(?<name>[\w.-]{1,128})(=|": ?)["']?/g,
+  /(?<=^|\s)--?(?<name>[\w.-]{1,128})\s["']?(?!-)/g,
+  /(?<=^|\n)[ \t-]{0,64}(?<name>\w[\w.-]{0,127})(: | = )["']?/g,
+]
+const NAMED_VALUE = new RegExp(VALUE, 'y')
 
 const wordsOf = (name: string): string[] =>
   name
@@ -47,83 +48,68 @@ const wordsOf = (name: string): string[] =>
     .toUpperCase()
     .match(/[A-Z]+/g) ?? []
 
-function isCredentialName(name: string): boolean {
-  const words = wordsOf(name)
+export function isCredentialName(name: string): boolean {
+  const words = wordsOf(name.slice(-256))
   const last = words.at(-1) ?? ''
   if (name === 'PWD' || DESCRIBING_WORD.test(last) || words.includes('PUBLIC')) return false
   return SECRET_LAST_WORD.test(last) || words.some(word => SECRET_WORD.test(word) || SHORT_SECRET_WORD.test(word))
 }
 
-/** Whether a variable's entire value is a credential. `value` is undefined if the variable is not set. */
-export function isCredential(name: string, value: string | undefined): boolean {
-  if (value === undefined) return isCredentialName(name)
+/** Whether a variable's entire value is a credential. */
+export function isCredential(name: string, value: string): boolean {
   if (SECRET_VALUES.some(pattern => pattern.test(value))) return true
   return isCredentialName(name) && value !== '' && parseBoolean(value) === undefined && !PATH.test(value)
 }
 
-export const hasMarker = (text: string): boolean => text.includes('\0')
-export const isMarker = (text: string): boolean => /^\0\d+\0$/.test(text)
-export const escapeRegExp = (text: string): string => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&')
+/** Whether a value from outside the Compose file may be written into a release. */
+export const isHarmless = (name: string, value: string): boolean =>
+  value === '' || (/^(true|false|yes|no|on|off|-?\d{1,5})$/i.test(value) && !isCredentialName(name))
 
-export interface Credential {
-  /** The suggested name of the secret that will store this credential. */
-  readonly name: string
-  /** The credential's value, used to detect duplicates. It is `${NAME}` if the value is unknown. */
-  readonly value: string
-  /** Tells the user where to find the credential's value, such as a file and line. */
-  readonly origin: string
-  /** The path of a file whose entire content is the credential, if there is one. */
-  readonly file?: string
+/** Whether a variable is a credential or has one in it. If its value is unknown, only its name can say that it is not. */
+export function holdsCredential(name: string, value: string | undefined): boolean {
+  if (value !== undefined) return isCredential(name, value) || credentialsIn(value).length > 0
+  const last = wordsOf(name).at(-1) ?? ''
+  return !DESCRIBING_WORD.test(last) || /^(URL|URI|ENDPOINT)$/.test(last)
 }
 
-export class Credentials {
-  readonly #all: Credential[] = []
+/** Whether a value has a run of letters and digits that looks generated. */
+export const looksRandom = (value: string): boolean =>
+  (value.match(/[A-Za-z0-9+=]{16,}/g) ?? []).some(run => /\d/.test(run) && /[A-Za-z]/.test(run))
 
-  /** Registers a credential, and returns the marker that replaces its value. */
-  add(credential: Credential): string {
-    if (isMarker(credential.value)) return credential.value
-    const value = this.replace(credential.value, inner => inner.value)
-    const name = credential.name.replaceAll(/\W+/g, '_').replace(/^(?=\d)/, '_')
-    return `\0${this.#all.push({ ...credential, name, value }) - 1}\0`
-  }
-
-  /**
-   * Registers a credential whose variable is unset, so the user must choose its value. Returns the placeholder that
-   * stands for the credential in text.
-   */
-  addUnset(name: string): string {
-    return this.add({ name, value: `\${${name}}`, origin: `${name} is not set; choose a value` })
-  }
-
-  of(marker: string): Credential {
-    return this.#all[Number(marker.slice(1, -1))]!
-  }
-
-  replace(text: string, by: (credential: Credential) => string): string {
-    return text.replaceAll(MARKER, marker => by(this.of(marker)))
-  }
-
-  /** Replaces passwords in URLs, connection strings and flags with markers. Skips shell references such as `$NAME`. */
-  markInside(text: string, owner: string, place: string): string {
-    const mark = (value: string, ...match: unknown[]): string => {
-      const { name } = match.at(-1) as { name?: string }
-      if (/^\$[{(]?[A-Za-z_]/.test(value) || (name !== undefined && !isCredential(name.toLowerCase(), value)))
-        return value
-      return this.add({ name: `${owner}_PASSWORD`, value, origin: `the password at ${place}` })
+/** Finds the passwords in URLs, connection strings and flags. Returns their ranges, in order and without overlaps. */
+function credentialsIn(text: string): [start: number, end: number][] {
+  const found = EMBEDDED.flatMap(pattern => [...text.matchAll(pattern)].map(match => match.indices!.groups!.value!))
+  for (const pattern of NAMED) {
+    let end = 0
+    for (const { 0: lead, index, groups } of text.matchAll(pattern)) {
+      const [name, start] = [groups!.name!.toLowerCase(), index + lead.length]
+      if (start < end || !isCredentialName(name)) continue
+      const [value = ''] = Object.assign(NAMED_VALUE, { lastIndex: start }).exec(text) ?? []
+      end = start + value.length
+      if (isCredential(name, value)) found.push([start, end])
     }
-    return EMBEDDED.reduce((marked, pattern) => marked.replaceAll(pattern, mark), text)
   }
+  let end = 0
+  return found
+    .filter(([start, to]) => !isReference(text.slice(start, to)))
+    .sort((a, b) => a[0] - b[0] || b[1] - a[1])
+    .flatMap(([start, to]): [number, number][] => {
+      const from = Math.max(start, end)
+      end = Math.max(end, to)
+      return from < to ? [[from, to]] : []
+    })
+}
 
-  /**
-   * Replaces other occurrences of known credential values with markers. A value that could be an ordinary word is only
-   * replaced after a password flag such as -p.
-   */
-  markCopies(text: string, ordinary: ReadonlySet<string>): string {
-    return this.#all.reduce((marked, { value }, at) => {
-      if (!marked.includes(value) || /^(\$\{\w+\}|\d{1,5})$/.test(value)) return marked
-      const isDistinct = value.length >= 8 && !/^[a-z]{1,11}$/.test(value) && !ordinary.has(value)
-      const before = isDistinct ? '(?<![A-Za-z0-9])|(?<=\\s-p)' : `(?<=\\s-[apPw]\\s?["']?)`
-      return marked.replaceAll(new RegExp(`(?:${before})${escapeRegExp(value)}(?![A-Za-z0-9])`, 'g'), `\0${at}\0`)
-    }, text)
+/** Whether the text is for a shell to expand, such as `$NAME` or `$(cat file)`. */
+const isReference = (text: string): boolean => /^(\$[{(]|\$[A-Za-z_]\w*(\W|$)|`)/.test(text) && !/^\$\w+\$/.test(text)
+
+/** Applies `hide` to the value if it is a credential, or else to each credential inside it. */
+export function hideCredentials(name: string, text: string, hide: (credential: string) => string): string {
+  if (isMarker(text) ? isCredentialName(name) : isCredential(name, text)) return hide(text)
+  let [result, done] = ['', 0]
+  for (const [start, end] of credentialsIn(text)) {
+    result += text.slice(done, start) + hide(text.slice(start, end))
+    done = end
   }
+  return result + text.slice(done)
 }

@@ -1,92 +1,100 @@
-// Converts a Compose service's `env_file`, `environment` and `secrets` keys.
-import { posix } from 'node:path'
-import { decodeText } from '../../../protocol/input/text.ts'
-import { isCredential } from './credentials.ts'
+// Reads a service's `environment`, `env_file`, `labels` and `label_file`.
+import { resolve } from 'node:path'
+import { hideCredentials } from './credentials.ts'
 import type { Field } from './field.ts'
-import { type Project, pathFrom, readIfThere } from './project.ts'
-import type { Setting } from './service.ts'
-import type { Text } from './variables.ts'
+import type { Project } from './project.ts'
+import { pathFrom, prefixOfFile, readText } from './read-file.ts'
+import type { Service } from './service.ts'
+import type { Variable } from './variables.ts'
 
-export async function readEnvironment(project: Project, service: Field): Promise<Map<string, Setting>> {
-  const env = new Map<string, Setting>()
-  for (const [name, field] of await readEnvFiles(project, service)) env.set(name, settingOf(project, name, field))
-  for (const [name, field] of service.get('environment')?.entries() ?? []) {
-    const given = field.isEmpty ? project.variables.get(name) : field.node
-    if (given !== undefined) env.set(name, settingOf(project, name, field.sibling(name, given)))
-    else if (isCredential(name, undefined)) env.set(name, { text: project.credentials.addUnset(name), field })
-    else {
-      env.delete(name)
-      field.drop('the variable has no value; add it to run.env or run.secrets if the app needs it')
-    }
+/** Returns the value of a variable or a label, with any credential in it hidden. */
+export const namedValue = (name: string, field: Field): string =>
+  hideCredentials(name, field.template(), text => field.values.hide(text, field.node.place))
+
+export async function readEnvironment(project: Project, { field: service, draft }: Service): Promise<void> {
+  const own = new Map(service.get('environment')?.entries())
+  const env = await readFiles(project, service.get('env_file'), key => asVariable(own.get(key)))
+  for (const [name, field] of own) {
+    const inherited = field.isEmpty ? field.node.scope.variables.inherit(name, field.node.place) : undefined
+    if (field.isEmpty && inherited === undefined) env.delete(name)
+    else env.set(name, inherited === undefined ? field : field.withValue(inherited))
   }
-  for (const secret of service.get('secrets')?.items() ?? []) readSecret(project, secret, env)
-  return env
+  for (const [name, field] of env)
+    field.attempt(() => {
+      if (name === '' || /^#|[\s\p{Cc}]/u.test(name)) throw field.refusal('this is not a valid name for a variable')
+      draft.set(['run', 'env', name], namedValue(name, field), field)
+    })
 }
 
-function settingOf({ credentials }: Project, name: string, field: Field): Setting {
-  const value = field.text()
-  const { place } = field.node
-  const text = isCredential(name, value)
-    ? credentials.add({ name, value, origin: `the value of ${name} in ${place}` })
-    : credentials.markInside(value, name, place)
-  return { text, field }
+export async function readLabels(project: Project, { field: service, draft }: Service): Promise<void> {
+  const files = await readFiles(project, service.get('label_file'))
+  for (const [name, field] of new Map([...files, ...(service.get('labels')?.entries() ?? [])]))
+    field.attempt(() => draft.set(['run', 'labels', name], field.isEmpty ? '' : namedValue(name, field), field))
 }
 
-async function readEnvFiles(project: Project, service: Field): Promise<[string, Field][]> {
-  const values = new Map<string, Text>()
-  const list = service.get('env_file')
-  for (const item of list?.items() ?? []) {
-    const named = item.isText ? item : item.get('path')
-    if (named === undefined) throw item.mistake('expected a path')
-    const isRequired = item.isText || (item.get('required')?.boolean() ?? true)
-    const isRaw = !item.isText && item.get('format')?.text() === 'raw'
-    const file = pathFrom(named.node.directory, named.text())
-    const bytes = await readIfThere(file)
-    if (bytes === undefined) {
-      item.drop(`there is no file ${file}${isRequired ? '; add its variables to run.env and run.secrets' : ''}`)
-      continue
-    }
-    for (const entry of project.variables.with(values).parse(file, decodeText(bytes), isRaw)) values.set(...entry)
-    item.review(`the variables in ${file} are copied into run.env; make sure that none of them is a secret`)
+/** An env file may refer to the service's `environment`. */
+function asVariable(field: Field | undefined): Variable | undefined {
+  if (!field?.isText) return undefined
+  const text = field.node.value as string
+  const parts = field.values.in(text)
+  return {
+    name: field.path.at(-1)!,
+    value: parts.some(({ value }) => value === undefined) ? undefined : field.values.reveal(text),
+    origin: 'literal',
+    place: field.node.place,
+    isCredential: parts.some(({ isCredential }) => isCredential),
+    isPublic: false,
   }
-  return [...values].map(([name, text]) => [name, list!.sibling(`env_file.${name}`, text)])
 }
 
-/**
- * Converts a Compose secret file into an environment variable. This relies on the convention that an image which reads
- * a secret's path from NAME_FILE also accepts the value in NAME.
- */
-function readSecret(project: Project, item: Field, env: Map<string, Setting>): void {
-  const source = (item.isText ? item : item.get('source'))?.text() ?? ''
-  const target = posix.resolve('/run/secrets', (item.isText ? undefined : item.get('target'))?.text() ?? source)
-  const readers = [...env].filter(([name, { text }]) => text === target && /_FILE$/.test(name))
-  const marker = markSecret(project, source, item)
-  for (const [name, { field }] of readers) {
-    const plain = name.replace(/_+FILE$/, '')
-    env.delete(name)
-    env.set(plain, { text: marker, field })
-    field.review(
-      `fleetd passes secrets as variables, so the container gets ${plain} instead of ${name}; check that the image reads ${plain}`,
-    )
-  }
-  if (readers.length > 0) return
-  const name = project.credentials.of(marker).name
-  if (!env.has(name)) env.set(name, { text: marker, field: item })
-  item.review(
-    `fleetd passes secrets as environment variables, so there is no ${target} file; have the app read ${name}`,
+export function envFilePath(item: Field): string {
+  const named = item.isText ? item : item.get('path')
+  if (named === undefined) throw item.mistake('expected a path')
+  return pathFrom(named.node.scope.directory, named.local())
+}
+
+async function readFiles(
+  project: Project,
+  list: Field | undefined,
+  own?: (key: string) => Variable | undefined,
+): Promise<Map<string, Field>> {
+  const found = new Map<string, Variable>()
+  if (list === undefined) return new Map()
+  for (const item of list.items())
+    await item.attemptAsync(async () => {
+      const path = envFilePath(item)
+      const isRequired = item.isText || (item.get('required')?.boolean() ?? true)
+      const format = item.isText ? undefined : item.get('format')
+      if (format !== undefined && format.text() !== 'raw') throw format.mistake('expected raw')
+      item.values.spend(4096, item.node.place)
+      const text = await readText(path)
+      if (text === undefined && isRequired && path !== '/dev/null')
+        throw item.refusal(
+          `there is no file ${path}; create it. A line with only a NAME takes its value from the stack's secrets`,
+        )
+      const file = {
+        path,
+        text: text ?? '',
+        prefix: prefixOfFile(project.directory, path),
+        isRaw: format !== undefined,
+      }
+      const isProjects = project.envFiles.includes(resolve(path))
+      item.node.scope.variables.read({ ...file, origin: 'env_file' }, found, own)
+      if (isProjects) shareNames(project, found, file.prefix)
+    })
+  const { variables } = list.node.scope
+  return new Map(
+    [...found].map(([key, variable]) => {
+      const place = variable.origin === 'shell' || variable.value === undefined ? list.node.place : variable.place
+      return [key, list.withValue({ ...variables.textOf(variable, place), place })]
+    }),
   )
 }
 
-function markSecret({ root, credentials, variables }: Project, source: string, item: Field): string {
-  const definition = root.get('secrets')?.get(source)
-  const name = source.toUpperCase()
-  const [file, variable] = [definition?.get('file'), definition?.get('environment')?.text()]
-  if (file !== undefined) {
-    const path = pathFrom(file.node.directory, file.text())
-    return credentials.add({ name, value: `\${${name}}`, origin: `the secret ${source}`, file: path })
+/** With `env_file: .env`, a variable is the same secret as `${NAME}`, unless the shell gives that another value. */
+function shareNames({ variables }: Project, found: Map<string, Variable>, prefix: string): void {
+  for (const [key, variable] of found) {
+    const same = variables.given(key)
+    if (variable.name.startsWith(prefix) && same !== undefined && same.value === variable.value) found.set(key, same)
   }
-  const given = variable === undefined ? undefined : variables.get(variable)
-  if (given?.value)
-    return credentials.add({ name, value: given.value, origin: `the value of ${variable} in ${given.place}` })
-  return credentials.add({ name, value: `\${${name}}`, origin: `the secret ${source} of ${item.node.place}` })
 }

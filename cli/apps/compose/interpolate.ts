@@ -1,4 +1,4 @@
-// Expands `$VAR` and `${VAR:-default}` in Compose files and Dockerfiles.
+// Expands `$VAR` and `${VAR:-default}` in Compose files, env files and Dockerfiles.
 import { FleetError } from '../../../protocol/errors.ts'
 
 const MAX_DEPTH = 16
@@ -10,10 +10,10 @@ export interface Scope {
   /** The location of the text being expanded, as `FILE:LINE`, for error messages. */
   readonly place: string
   lookUp(name: string): string | undefined
-  /**
-   * Returns the text to substitute for a variable. `value` is undefined if the variable is unset and has no default.
-   */
-  use(name: string, value: string | undefined): string
+  /** Returns the text for a variable that has no value and no default. `demand` is the message of `${NAME:?message}`. */
+  unset(name: string, demand: string | undefined): string
+  /** Returns the text for a variable's default. */
+  fallback?(name: string, text: string): string
 }
 
 /**
@@ -37,12 +37,18 @@ const malformed = ({ place }: Scope): FleetError =>
   new FleetError('bad-input', `${place}: expected \${NAME} or \${NAME:-DEFAULT}; write $$ for a literal $`)
 
 function endOfBraces(text: string, start: number, scope: Scope): number {
-  let open = 0
+  let [open, nested] = [0, 0]
   for (let at = start + 1; at < text.length; at++) {
     if (text[at] === '{') open += 1
     if (text[at] === '}' && --open === 0) return at + 1
+    nested = Math.max(nested, open)
+    if (nested > MAX_DEPTH)
+      throw new FleetError('bad-input', `${scope.place}: variables are nested more than ${MAX_DEPTH} levels deep`)
   }
-  throw malformed(scope)
+  // As in Compose, a default may hold a brace that is never closed.
+  const last = text.lastIndexOf('}')
+  if (last < start) throw malformed(scope)
+  return last + 1
 }
 
 function evaluate(expression: string, scope: Scope, depth: number): string {
@@ -51,6 +57,8 @@ function evaluate(expression: string, scope: Scope, depth: number): string {
   const value = scope.lookUp(name)
   const isSet = value !== undefined && !(colon && value === '')
   if (operator === '+') return isSet ? interpolate(argument, scope, depth + 1) : ''
-  if (isSet) return scope.use(name, value)
-  return scope.use(name, operator === '-' ? interpolate(argument, scope, depth + 1) : undefined)
+  if (isSet) return value
+  if (operator !== '-') return scope.unset(name, operator === '?' ? argument : undefined)
+  const text = interpolate(argument, scope, depth + 1)
+  return scope.fallback?.(name, text) ?? text
 }

@@ -1,105 +1,61 @@
-// Finds references between services. A stack knows a service only by its label, so other names for it are rewritten.
-import { escapeRegExp, WORD_BREAK } from './credentials.ts'
-import type { Service, Setting } from './service.ts'
+// The names that a project gets in a fleet. Each depends only on what it names, so that no edit renames anything else.
+import { createHash } from 'node:crypto'
 
-const HOST_VARIABLE = /(HOST|HOSTNAME|SERVER|ADDR|ADDRESS|ADDRESSE|ENDPOINT|UPSTREAM|URL|URI)S?$/i
-const OTHER_VARIABLE = /(USER|NAME|DB|DATABASE|DRIVER|CONNECTION|CLIENT|DIALECT|ENGINE|TYPE|ADAPTER|VENDOR)$/i
-const BEFORE_URL_HOST = /[a-z][a-z0-9+.-]*:\/\/(?:[^\s/]*@)?(?:[^\s/@]*,)?$/i
-const BEFORE_HOST = /(?:(?:host|hostname|server|addr|address|data source)=(?:tcp:)?|\s(?:-h|--[\w-]*host)\s)$/i
-/**
- * Matches the text after a service name if the name is not used as a host name, but as a URL's scheme or user, or as
- * part of an email address.
- */
-const AFTER_OTHER = /^(?:[\w+:]*:\/\/|[^\s/,]*@)/
+/** Leaves room for a service's name in the 63 characters of STACK-SERVICE, unless both are long. */
+const MAX_LABEL = 58
+const MAX_PART = 56
 
-/** An occurrence of a name of service `to` in a setting of service `from`. */
-interface Mention {
-  readonly from: Service
-  readonly to: Service
-  readonly name: string
-  /** The environment variable whose value mentions the service name, or undefined if the mention is in a command. */
-  readonly variable: string | undefined
-  readonly before: string
-  readonly port: number | undefined
-  readonly after: string
+const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 6)
+
+/** Returns `simple`, with a hash of `original` if it is too long or `isExact` is false. */
+const distinct = (simple: string, original: string, isExact: boolean, most: number): string =>
+  isExact && simple.length <= most ? simple : `${simple.slice(0, most - 7)}-${hashOf(original)}`
+
+const trimmed = (name: string): string => /[a-z0-9](.*[a-z0-9])?/.exec(name)?.[0] ?? 'app'
+
+/** Normalizes a project's name as Compose does. */
+export const projectNameOf = (given: string): string =>
+  given
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9_-]/g, '')
+    .replace(/^[_-]+/, '')
+
+/** A stack's name is a DNS label. `my_app` becomes `my--app`, since `my-app` is another project. */
+export const stackOf = (project: string): string =>
+  distinct(trimmed(project.replaceAll('_', '--')), project, !/[_-]{2}|[_-]$/.test(project), MAX_LABEL)
+
+const plainLabel = (service: string): string => trimmed(service.toLowerCase().replaceAll(/[_.]/g, '-'))
+
+/** Gives each service a DNS label. Of two that would get the same, one that is already a label keeps it. */
+export function labelsOf(services: readonly string[]): Map<string, string> {
+  const plain = services.map(plainLabel)
+  return new Map(
+    services.map((service, at) => {
+      const label = plain[at]!
+      const isExact = label === service || plain.indexOf(label) === plain.lastIndexOf(label)
+      return [service, distinct(label, service, isExact, MAX_LABEL)]
+    }),
+  )
 }
 
-function isHostName({ from, to, variable, before, port, after }: Mention): boolean | 'unsure' {
-  if (AFTER_OTHER.test(after)) return false
-  if (BEFORE_URL_HOST.test(before)) return true
-  if (/[/@]$/.test(before)) return false
-  const isHostVariable = HOST_VARIABLE.test(variable ?? '') && !/VHOST$/i.test(variable ?? '')
-  // A small number after the colon may be an image tag instead of a port, as in postgres:16.
-  if (port !== undefined) return isHostVariable || port >= 1024 || [80, 443, ...to.listens].includes(port) || 'unsure'
-  if (BEFORE_HOST.test(before)) return true
-  if (!/(^|[\s,])$/.test(before) || !/^($|[\s,])/.test(after)) return false
-  if (variable === undefined) return before !== '' && from.dependsOn.has(to.name) && 'unsure'
-  if (isHostVariable) return true
-  return OTHER_VARIABLE.test(variable) || from === to || /\s/.test(before + after) ? false : 'unsure'
-}
+/** The name of a service of the group, which all stacks share. */
+export const groupServiceOf = (stack: string, name: string): string =>
+  distinct(`${stack}-${name}`, `${stack} ${name}`, true, 63)
 
-/** Returns the services by host name, covering every name and alias that `from` can resolve under Compose. */
-function hostNames(services: readonly Service[], from: Service): Map<string, Service> {
-  const names = new Map<string, Service>()
-  for (const service of services) {
-    const { field } = service
-    const aliases = (field.get('networks')?.entries() ?? []).flatMap(
-      ([, network]) => network.get('aliases')?.items() ?? [],
-    )
-    for (const alias of [field.get('container_name'), field.get('hostname'), ...aliases])
-      if (alias?.text()) names.set(alias.text(), service)
-  }
-  for (const service of services) names.set(service.name, service)
-  for (const link of from.field.get('links')?.items() ?? []) {
-    const [name = '', alias = name] = link.text().split(':')
-    if (names.has(name)) names.set(alias, names.get(name)!)
-  }
-  return names
-}
+/** Names a volume after a path. A name that Compose allows for a volume never has this form by chance. */
+export const volumeOfPath = (kind: string, path: string): string =>
+  distinct([kind, ...(path.match(/[A-Za-z0-9]+/g) ?? [])].join('-'), path, false, 64)
 
-/** Records which services each one uses, and rewrites the names that would not resolve. */
-export function connect(services: readonly Service[]): void {
-  for (const from of services) {
-    const names = hostNames(services, from)
-    const commands = [from.command, from.check].flatMap(each => (each ? [[undefined, each] as const] : []))
-    for (const [variable, setting] of [...from.env, ...commands]) {
-      setting.text = rewrite(setting.text, names, mention => resolve({ ...mention, from, variable }, setting))
-      if (/host\.(docker|containers)\.internal/.test(setting.text))
-        setting.field.review(
-          "the value refers to the machine that runs Compose; for the address of the app's host, write ${FLEET_ADDRESS}",
-        )
-    }
-    for (const [name, field] of from.dependsOn) {
-      const to = names.get(name)
-      if (to === undefined || from.uses.has(to) || to.leftOut !== undefined || name.toLowerCase() === to.label) continue
-      field.review(`if the app's code or configuration connects to ${name}, write ${to.label} there instead`)
-    }
-  }
-}
+/** Turns any text into a part of a secret's name. */
+export const secretPart = (text: string): string =>
+  distinct(text.replaceAll(/\W/g, '_').replace(/^\d/, '_$&'), text, /^[A-Za-z_]\w*$/.test(text), MAX_PART).replace(
+    '-',
+    '_',
+  )
 
-function rewrite(
-  text: string,
-  names: ReadonlyMap<string, Service>,
-  hostOf: (mention: Omit<Mention, 'from' | 'variable'>) => string | undefined,
-): string {
-  const pattern = `(?<![\\w.$\\0-])(${[...names.keys()].map(escapeRegExp).join('|')})(?::(\\d{1,5}))?(?![\\w.\\0-])`
-  return text.replaceAll(new RegExp(pattern, 'g'), (whole, name: string, port: string | undefined, at: number) => {
-    const near = (part: string): string => part.replaceAll(WORD_BREAK, ' ')
-    const [before, after] = [near(text.slice(Math.max(0, at - 512), at)), near(text.slice(at + whole.length, at + 512))]
-    const host = hostOf({ to: names.get(name)!, name, before, after, port: port ? Number(port) : undefined })
-    return (host ?? name) + whole.slice(name.length)
-  })
-}
+/** Turns a service's label or a file's path into the first part of a secret's name: `db.env` becomes `DB_ENV`. */
+export const secretPrefix = (text: string): string =>
+  secretPart((text.toUpperCase().match(/[A-Z0-9]+/g) ?? ['X']).join('_').replace(/^\d/, '_$&'))
 
-/** Returns the replacement for a mentioned name, or undefined to leave it unchanged. */
-function resolve(mention: Mention, setting: Setting): string | undefined {
-  const { from, to, name } = mention
-  const verdict = isHostName(mention)
-  if (verdict === 'unsure' && name.toLowerCase() !== to.label)
-    setting.field.review(`if "${name}" is used as a host name in this value, write ${to.label} instead`)
-  if (verdict !== true) return undefined
-  // The service's name may lead to another replica, so its own health check uses loopback.
-  if (from === to && setting === from.check) return '127.0.0.1'
-  from.uses.add(to)
-  return to.label
-}
+/** For the rare secret whose name another one has too. */
+export const secretWithHash = (name: string, identity: string): string => `${name.slice(0, 120)}_${hashOf(identity)}`

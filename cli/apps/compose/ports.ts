@@ -1,53 +1,43 @@
-// Converts a Compose service's `ports` and `expose` keys.
-import { settings } from '../../../protocol/index.ts'
-import { hasMarker } from './credentials.ts'
+// Reads a service's `ports` and `expose`.
 import type { Field } from './field.ts'
-import type { Image, Port } from './service.ts'
+import { carryItems, type Service } from './service.ts'
 
-const SHORT = /^(?:(?:(.+):)?([^:]*):)?([^:/]*)(?:\/(.*))?$/s
-
-export function formatPort({ address, published, target, protocol }: Port): string {
-  const before = address === undefined ? (published === undefined ? [] : [published]) : [address, published ?? '']
-  return [...before, target].join(':') + (protocol === undefined ? '' : `/${protocol}`)
-}
-
-function portOf(item: Field): Port {
-  const [address, published, target = '', protocol] = item.isText
-    ? (SHORT.exec(item.text())?.slice(1) ?? [])
-    : ['host_ip', 'published', 'target', 'protocol'].map(key => item.get(key)?.text())
-  // Mark these keys as read, so that they are not reported as dropped. They only describe the port.
-  if (!item.isText) for (const key of ['name', 'app_protocol', 'mode']) item.get(key)
-  return {
-    address: address?.replace(/^[^[].*:.*|^:.*/, '[$&]') || undefined,
-    published: published === '0' ? undefined : published || undefined,
-    target,
-    protocol: protocol?.toLowerCase().replace(/^tcp$/, '') || undefined,
+function partsOf(item: Field): (string | undefined)[] {
+  if (!item.isText) {
+    // These only describe the port.
+    item.ignore('name', 'app_protocol', 'mode')
+    return ['host_ip', 'published', 'target', 'protocol'].map(key => item.get(key)?.text())
   }
+  const [mapping = '', protocol] = item.text().split('/')
+  const parts = mapping.split(':')
+  return [parts.slice(0, -2).join(':'), parts.at(-2), parts.at(-1), protocol]
 }
 
-export function readPorts(service: Field): Port[] {
-  const ports = new Map<string, Port>()
-  for (const item of service.get('ports')?.items() ?? []) {
-    const port = portOf(item)
-    const text = formatPort(port)
-    const problem = hasMarker(text) ? 'it holds a credential' : settings.portProblem(text)
-    if (problem !== undefined) item.drop(problem)
-    else ports.set(text, port)
-    if (problem === undefined && port.published === undefined)
-      item.review(
-        `no host port is set, so the host's port changes with every start; for a fixed port, write "${port.target}:${port.target}"`,
-      )
-  }
-  return [...ports.values()]
+function portOf(item: Field): string {
+  const [given, outside, target = '', protocol = ''] = partsOf(item)
+  if (target === '') throw item.mistake('expected a port')
+  const address = given?.includes(':') && !given.startsWith('[') ? `[${given}]` : given
+  const published = outside === '0' ? '' : (outside ?? '')
+  const before = address ? [address, published] : published ? [published] : []
+  return [...before, target].join(':') + (/^(tcp)?$/i.test(protocol) ? '' : `/${protocol.toLowerCase()}`)
 }
 
-/** Infers the container's TCP ports from well-known images, the Compose file, or the image's EXPOSE. */
-export function listeningPorts(service: Field, { software, facts }: Image, ports: readonly Port[]): number[] {
-  const exposed = (service.get('expose')?.items() ?? []).map(item => item.text())
-  const published = ports.map(({ target, protocol = 'tcp' }) => `${target}/${protocol}`)
-  const numbers = (list: readonly string[]): number[] =>
-    list.filter(port => /^\d+(\/tcp)?$/.test(port)).map(port => Number.parseInt(port, 10))
-  const declared = numbers([...exposed, ...published])
-  if (software !== undefined && (declared.length === 0 || declared.includes(software.port))) return [software.port]
-  return [...new Set(declared.length > 0 ? declared : numbers(facts.ports))]
+export function readPorts(service: Service): void {
+  const ports = service.field.get('ports')
+  // A container on the host's network has its ports there already, and Docker discards the mappings too.
+  if (service.draft.get('run.networkMode') !== undefined) service.field.ignore('ports')
+  else carryItems(service, ports, 'run.ports', portOf)
+  // The services of a stack reach each other on any port.
+  service.field.ignore('expose')
+}
+
+/** Lists the TCP ports that the Compose file says the container listens on. `expose` takes precedence. */
+export function declaredPorts({ field }: Service): number[] {
+  const numbers = (key: string, read: (item: Field) => string): number[] =>
+    (field.get(key)?.items() ?? []).flatMap(item => {
+      const [, port] = /(?:^|:)(\d+)(?:\/tcp)?$/.exec(item.attempt(read) ?? '') ?? []
+      return port === undefined ? [] : Number(port)
+    })
+  const exposed = numbers('expose', item => item.text())
+  return [...new Set(exposed.length > 0 ? exposed : numbers('ports', portOf))]
 }

@@ -1,61 +1,65 @@
-// Converts between Compose's argument lists and the command lines that fleetd passes to /bin/sh.
+// Converts between command lines and lists of arguments.
 
-const PIECE = /([ \t\n]+)|'([^']*)'|"((?:[^"\\]|\\.)*)"|((?:[^ \t\n'"\\;&|<>]|\\.)+)/sy
-/** Matches the placeholders that conversion inserts: a credential marker, or `${FLEET_GROUP}` in a DNS name. */
-const VARIABLE = /(\0\d+\0|\$\{FLEET_GROUP\})/
+const BLANK = ' \t\n\r'
+const OPERATOR = ';&|<>'
+const ESCAPES: Readonly<Record<string, string>> = { n: '\n', t: '\t' }
+const CLOSING: Readonly<Record<string, string>> = { '`': '`', '(': ')' }
 
-const unescaped = (text: string): string =>
-  text.replaceAll(/\\(.)/gs, (_, letter: string) => ({ n: '\n', t: '\t' })[letter] ?? letter)
+export interface Words {
+  readonly words: string[]
+  /** The shell operator at which the line was cut off, if any. */
+  readonly operator?: string
+}
 
 /**
- * Splits a command line into words without expansion, as Compose does. `rest` is the unparsed remainder, from the first
- * unclosed quote, comment or shell operator.
+ * Splits a command line into words as Compose does: with a shell's quotes, but with no expansion, and only up to the
+ * first operator. Returns undefined if a quote or a bracket is unmatched.
  */
-export function splitWords(line: string): { words: string[]; rest: string } {
+export function splitWords(line: string): Words | undefined {
   const words: string[] = []
-  let isInWord = false
-  let at = 0
-  for (;;) {
-    const [piece, blank, single, double, bare] = Object.assign(PIECE, { lastIndex: at }).exec(line) ?? []
-    if (piece === undefined || (!isInWord && piece.startsWith('#'))) return { words, rest: line.slice(at) }
-    if (blank === undefined) words.push((isInWord ? words.pop() : '') + (single ?? unescaped(double ?? bare ?? '')))
-    isInWord = blank === undefined
-    at += piece.length
+  let word: string | undefined
+  const ended = (): string[] => (word === undefined ? words : [...words, word])
+  for (let at = 0; at < line.length; at++) {
+    const letter = line[at]!
+    if (BLANK.includes(letter)) {
+      if (word !== undefined) words.push(word)
+      word = undefined
+    } else if (letter === '#' && word === undefined) {
+      at = line.includes('\n', at) ? line.indexOf('\n', at) : line.length
+    } else if (OPERATOR.includes(letter)) {
+      // The 2 of `2>file` belongs to the operator.
+      return { words: letter === '>' && /^\d/.test(word ?? '') ? words : ended(), operator: letter }
+    } else {
+      const piece = pieceAt(line, at)
+      if (piece === undefined) return undefined
+      word = (word ?? '') + piece.text
+      at = piece.last
+    }
   }
+  return { words: ended() }
 }
 
-const quoted = (text: string): string => (/^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
-
-/** Quotes and joins arguments into a shell command line, leaving placeholders unquoted. */
-export const joinWords = (words: readonly string[]): string =>
-  words
-    .map(word => word.split(VARIABLE).map((part, at) => (at % 2 === 1 ? part : quoted(part))))
-    .map(parts => parts.join('') || "''")
-    .join(' ')
-
-/** Rewrites the placeholders in a script as variable references that the shell expands, even within single quotes. */
-export function expandInShell(script: string, nameOf: (marker: string) => string): string {
-  let quote = ''
-  return script
-    .split(VARIABLE)
-    .map((part, at) => {
-      if (at % 2 === 0) {
-        quote = openQuoteAfter(quote, part)
-        return part
-      }
-      const reference = part.startsWith('$') ? part : `\${${nameOf(part)}}`
-      return quote === '"' ? reference : `${quote}"${reference}"${quote}`
-    })
-    .join('')
-}
-
-function openQuoteAfter(before: string, text: string): string {
-  let quote = before
-  for (let at = 0; at < text.length; at++) {
-    const letter = text[at]!
-    if (letter === '\\' && quote !== "'") at += 1
-    else if (letter === quote) quote = ''
-    else if (quote === '' && `"'`.includes(letter)) quote = letter
+/** Reads one character, escape, quoted string or command substitution. */
+function pieceAt(line: string, start: number): { text: string; last: number } | undefined {
+  const first = line[start]!
+  const escaped = (at: number): string => ESCAPES[line[at]!] ?? line[at]!
+  if (first === '\\') return start + 1 < line.length ? { text: escaped(start + 1), last: start + 1 } : undefined
+  if (first === ')' || (first === '(' && line[start - 1] !== '$')) return undefined
+  if (first === "'" || Object.hasOwn(CLOSING, first)) {
+    const last = line.indexOf(CLOSING[first] ?? first, start + 1)
+    if (last === -1) return undefined
+    return { text: first === "'" ? line.slice(start + 1, last) : line.slice(start, last + 1), last }
   }
-  return quote
+  if (first !== '"') return { text: first, last: start }
+  let text = ''
+  for (let at = start + 1; at < line.length; at++) {
+    if (line[at] === '"') return { text, last: at }
+    text += line[at] === '\\' ? escaped(++at) : line[at]
+  }
+  return undefined
 }
+
+const quoted = (text: string): string => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
+
+/** Quotes and joins arguments into a shell command line. */
+export const joinWords = (words: readonly string[]): string => words.map(quoted).join(' ')

@@ -1,47 +1,65 @@
-// Parses Compose files into trees whose nodes record their file and line, and merges the trees by Compose's rules.
-import { dirname } from 'node:path'
-import { isAlias, isMap, isNode, isScalar, isSeq, type YAMLMap } from 'yaml'
+// Turns a Compose file into a tree whose nodes record their file and line, with aliases and variables expanded.
+import { isAlias, isMap, isNode, isScalar, isSeq, type Scalar, type YAMLMap } from 'yaml'
 import { FleetError } from '../../../protocol/errors.ts'
-import { parseYamlDocument } from '../../../protocol/input/yaml.ts'
+import type { parseYamlDocument } from '../../../protocol/input/yaml.ts'
 import { keyText } from '../../../protocol/input/yaml-review.ts'
+import { Literal } from '../../../protocol/settings/coerce.ts'
 import type { Text, Variables } from './variables.ts'
 
-export interface Node extends Partial<Pick<Text, 'unset' | 'fromShell'>> {
-  /** Numbers and booleans are kept as strings, exactly as written. */
-  readonly value: string | null | Node[] | Map<string, Node>
-  readonly place: string
-  /** The directory against which relative paths in this node are resolved. */
+/** What reading one node costs, in characters. */
+export const NODE_COST = 40
+
+/** What relative paths and variables refer to. An included file has its own. */
+export interface Scope {
   readonly directory: string
+  readonly variables: Variables
+}
+
+export interface Node extends Pick<Text, 'unset'> {
+  /** A number or a boolean is the text that Compose makes of it. */
+  readonly value: string | null | Node[] | Map<string, Node>
+  /** Set if YAML reads the value as a number or a boolean. */
+  readonly literal?: Literal | undefined
+  readonly place: string
+  readonly scope: Scope
   /** The YAML tag that controls merging: `!reset` removes an earlier file's value, and `!override` replaces it. */
   readonly tag?: string | undefined
 }
 
-export function parseTree(file: string, bytes: Uint8Array, variables: Variables, directory = dirname(file)): Node {
-  const { document, lineAt } = parseYamlDocument(file, bytes)
+export type Parsed = ReturnType<typeof parseYamlDocument>
+
+export function treeOf(file: string, { document, lineAt }: Parsed, scope: Scope): Node {
+  const { variables } = scope
   const anchors = new Map<string, Node>()
   const placeOf = (node: unknown): string => `${file}:${lineAt((isNode(node) && node.range?.[0]) || 0)}`
 
   function convert(node: unknown, place = placeOf(node)): Node {
     if (isAlias(node)) return anchors.get(node.source)!
-    const converted = { place, directory, tag: isNode(node) ? node.tag : undefined, ...contentOf(node, place) }
+    variables.sources.values.spend(NODE_COST, place)
+    const converted = { place, scope, tag: isNode(node) ? node.tag : undefined, ...contentOf(node, place) }
     if (isNode(node) && node.anchor !== undefined) anchors.set(node.anchor, converted)
     return converted
   }
 
-  function contentOf(node: unknown, place: string): Pick<Node, 'value'> {
+  function contentOf(node: unknown, place: string): Pick<Node, 'value' | 'literal'> {
     if (isSeq(node)) return { value: node.items.map(item => convert(item)) }
     if (isMap(node)) return { value: entriesOf(node) }
-    return isScalar(node) && node.value !== null ? variables.expand(keyText(node), place) : { value: null }
+    if (!isScalar(node) || node.value === null) return { value: null }
+    variables.sources.values.spend(keyText(node).length, place)
+    return literalOf(node) ?? variables.expand(keyText(node), place)
   }
 
   function entriesOf({ items }: YAMLMap): Map<string, Node> {
     const own = new Map<string, Node>()
     const inherited = new Map<string, Node>()
     for (const { key, value } of items) {
-      const name = convert(key).value
-      const node = convert(value, placeOf(key))
-      if (isScalar(key) && typeof key.value === 'symbol') inherit(inherited, node, placeOf(key))
-      else own.set(isScalar(key) ? keyText(key) : String(name), node)
+      const place = placeOf(key)
+      if (isScalar(key) && key.anchor !== undefined) convert(key)
+      const name = isScalar(key) ? keyText(key) : convert(key).value
+      if (typeof name !== 'string' || name.includes('\0'))
+        throw new FleetError('bad-input', `${place}: expected a name as the key; put a value with { } in quotes`)
+      if (isScalar(key) && typeof key.value === 'symbol') inherit(inherited, convert(value, place), place)
+      else own.set(name, convert(value, place))
     }
     return new Map([...inherited, ...own])
   }
@@ -57,6 +75,24 @@ function inherit(into: Map<string, Node>, from: Node, place: string): void {
   }
 }
 
+/** Reads an unquoted number or boolean as Compose does: `010` is 8, `1.10` is 1.1, and `True` is true. */
+function literalOf(scalar: Scalar): Pick<Node, 'value' | 'literal'> | undefined {
+  const source = keyText(scalar)
+  if (scalar.type !== 'PLAIN' || scalar.tag?.endsWith(':str') || source.length > 64) return undefined
+  const literal = new Literal(scalar.value, source)
+  if (typeof scalar.value === 'boolean') return { value: `${scalar.value}`, literal }
+  const [, sign, digits = ''] = /^([-+]?)([\d.].*)$/.exec(source.replaceAll(/(?<!^)_/g, '')) ?? []
+  if (/^(0x[\da-f]+|0o?[0-7]+|0b[01]+|[1-9]\d*|0)$/i.test(digits)) {
+    const whole = BigInt(digits.replace(/^0(?=\d)/, '0o'))
+    if (whole < 2n ** 64n) return { value: `${sign === '-' ? -whole : whole}`, literal }
+  }
+  if (!/^(\.\d+|\d+(\.\d*)?)(e[-+]?\d+)?$/i.test(digits) || !Number.isFinite(Number(digits))) return undefined
+  const number = Number(sign + digits)
+  const exponent = Number(number.toExponential().split('e')[1])
+  const value = exponent < -4 || exponent >= 6 ? number.toExponential().replace(/(?<=e.)\d$/, '0$&') : `${number}`
+  return { value, literal }
+}
+
 export const childOf = (node: Node | undefined, key: string): Node | undefined =>
   node?.value instanceof Map ? node.value.get(key) : undefined
 
@@ -64,46 +100,3 @@ export const mapChildren = (node: Node, change: (child: Node, key: string) => No
   node.value instanceof Map
     ? { ...node, value: new Map([...node.value].map(([key, child]) => [key, change(child, key)])) }
     : node
-
-/** Converts a list of `NAME` or `NAME=VALUE` items into a mapping. */
-function asMapping(node: Node): Node {
-  if (!Array.isArray(node.value)) return node
-  const entries = node.value.map((item): [string, Node] => {
-    if (typeof item.value !== 'string') throw new FleetError('bad-input', `${item.place}: expected NAME or NAME=VALUE`)
-    const [name = '', ...value] = item.value.split('=')
-    return [name, { ...item, value: value.length === 0 ? null : value.join('=') }]
-  })
-  return { ...node, value: new Map(entries) }
-}
-
-const asList = (node: Node): Node => (typeof node.value === 'string' ? { ...node, value: [node] } : node)
-
-const under = (key: string, node: Node): Node =>
-  typeof node.value === 'string' ? { ...node, value: new Map([[key, { ...node, tag: undefined }]]) } : node
-
-/** Converts keys that allow two syntaxes to one canonical form, so that files can be merged. */
-export const normalizeService = (service: Node): Node =>
-  mapChildren(service, (node, key) => {
-    if (['environment', 'depends_on', 'networks', 'labels'].includes(key)) return asMapping(node)
-    if (['env_file', 'tmpfs'].includes(key)) return asList(node)
-    if (key === 'extends') return under('service', node)
-    if (key !== 'build') return node
-    return mapChildren(under('context', node), (child, name) => (name === 'args' ? asMapping(child) : child))
-  })
-
-const REPLACED = /^(command|entrypoint|healthcheck\.test|environment\..*)$/
-
-/** Merges `over` into `base`: mappings by key, lists by concatenation. `path` is their location within a service. */
-export function merge(base: Node | undefined, over: Node, path: readonly string[] = []): Node {
-  if (base === undefined || over.tag === '!reset' || over.tag === '!override') return over
-  if (base.tag === '!reset' || REPLACED.test(path.join('.'))) return over
-  if (over.value === null) return base
-  if (Array.isArray(base.value) && Array.isArray(over.value)) return { ...base, value: [...base.value, ...over.value] }
-  if (!(base.value instanceof Map && over.value instanceof Map)) return over
-  const merged = new Map(base.value)
-  for (const [key, node] of over.value) {
-    const inner = path.length === 1 && path[0] === 'services' ? [] : [...path, key]
-    merged.set(key, merge(merged.get(key), node, inner))
-  }
-  return { ...base, value: merged }
-}

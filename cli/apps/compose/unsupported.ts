@@ -1,66 +1,39 @@
-// Explains to the user why each unconverted Compose key was dropped.
+// Says why a key that no reader asked for cannot be honoured.
+import { nearest } from '../../../protocol/nearest.ts'
 import type { Field } from './field.ts'
 
-const NO_NETWORKS = 'a stack has one network, on which each service has one name and reaches all others'
-
-/**
- * The reasons why keys are not converted, matched by key path. For a service's keys, the path omits the
- * `services.NAME.` prefix.
- */
+/** The reasons by key path. For a service's keys, the path omits `services.NAME.`. */
 const REASONS: readonly (readonly [path: RegExp, reason: string])[] = [
-  [/^include$/, 'included projects are not converted; run "fleetctl deploy --init FILE" for each'],
-  [/^network_mode$/, "a container is always on its stack's network; publish its ports in run.ports"],
-  [/^(networks|external_links)\b/, NO_NETWORKS],
-  [/^(extra_hosts|dns|dns_search|dns_opt)$/, "containers always use the DNS settings of their host's container engine"],
-  [/^volumes\.[^.]+$/, 'no service uses this volume'],
-  [/^volumes\.\d+\./, 'fleetd does not support this mount option'],
-  [/^volumes\./, "volume options are not supported; a volume is a directory in its app's FLEET_DATA"],
-  [/^platform$/, 'the platform of a local image is fixed when it is built, so this setting has no effect'],
-  [/^pull_policy$/, '"fleetctl deploy" builds this image every time, and never pulls it'],
-  [/^volumes_from$/, 'apps cannot share volumes'],
-  [/^configs$/, 'fleetd does not support Compose configs; COPY the files into the image'],
-  [/^secrets\./, 'fleetd passes secrets as environment variables; set them with "fleetctl secret set"'],
   [
-    /^working_dir$/,
-    'fleetd has no working directory setting; set WORKDIR in the image, or start run.command with "cd"',
+    /^external_links$/,
+    'a stack reaches no other container by its name; use NAME.service.fleet for a service of the group',
   ],
-  [/^logging$/, `fleetd collects the container's output; read it with "fleetctl logs"`],
-  [
-    /^(labels|annotations|deploy\.labels)$/,
-    'fleetd does not apply these labels, so a proxy that relies on them will not find the container',
-  ],
-  [/^(tty|stdin_open)$/, 'fleetd runs apps without a terminal or standard input'],
-  [/^init$/, 'the command runs as PID 1 and must handle its stop signal; if it does not, add tini to the image'],
-  [/^develop$/, 'this section is for development only'],
-  [/^(post_start|pre_stop)$/, 'see run.hooks'],
-  [/^healthcheck\.start_interval$/, 'fleetd has no separate check interval during startup'],
-  [/^healthcheck\./, 'this setting has no effect without healthcheck.test'],
-  [
-    /^(mem_reservation|deploy\.resources\.reservations)$/,
-    'fleetd does not reserve resources; it places replicas by their memory limit, run.resources.memory',
-  ],
-  [/^deploy\.placement$/, 'see placement.hosts and placement.tags'],
-  [
-    /^deploy\.(update|rollback)_config$/,
-    'use the "rollout" section instead; a release that fails is always rolled back',
-  ],
-  [/^deploy\.restart_policy$/, 'fleetd restarts a container whenever it exits'],
-  [/^build\.dockerfile_inline$/, 'save the inline Dockerfile to a file, and set build.dockerfile to its path'],
-  [
-    /^build\./,
-    'this build setting is not supported; if you need it, build the image yourself and set "source" to its name',
-  ],
+  [/^pre_start$/, 'make it a service that this one depends on with service_completed_successfully'],
+  [/^(post_start|pre_stop)$/, 'fleetd runs no command in a container as it starts or stops; move it to the entrypoint'],
+  [/(^|\.)(mac_address|link_local_ips|interface_name)$/, "fleetd sets up a container's interface itself; remove this"],
+  [/^use_api_socket$/, "mount the engine's socket by its absolute path instead"],
+  [/^(models|provider)$/, 'this works only under Compose; run it as a service with an image'],
+  [/^device_cgroup_rules$/, 'list the devices under "devices" instead'],
+  [/^(blkio_config|storage_opt|cgroup_parent|cpu_rt_\w+)$/, 'fleetd cannot apply this limit; remove it'],
+  [/^build\./, 'this build setting is not supported; build the image yourself, and name it under "image"'],
 ]
 
-export function dropUnread(root: Field): void {
-  for (const { field, path } of root.unread()) {
-    const key = (path[0] === 'services' ? path.slice(2) : path).join('.')
-    field.drop(REASONS.find(([pattern]) => pattern.test(key))?.[1] ?? 'fleetd has no such setting')
-  }
-}
+/** The keys that are most often misspelt. */
+const COMMON = (
+  'services volumes networks secrets configs include image build command entrypoint environment env_file ports expose ' +
+  'depends_on healthcheck restart labels user working_dir container_name hostname deploy profiles x-fleet test ' +
+  'interval timeout retries start_period condition source target context dockerfile args'
+).split(' ')
 
-/** Reports the network and host name keys as dropped. The converter only reads them to recognize service aliases. */
-export function dropNetworkKeys(service: Field): void {
-  service.get('networks')?.drop(NO_NETWORKS)
-  for (const key of ['container_name', 'hostname']) service.get(key)?.drop('fleetd names the container itself')
+/** Refuses the unread keys below `field`. Definitions that no service uses are not needed. */
+export function refuseUnread(root: Field, isRead: (service: string) => boolean): void {
+  for (const field of root.unread()) {
+    const { path } = field
+    const isOfService = path[0] === 'services'
+    if (isOfService ? !isRead(path[1]!) : path.length === 2) continue
+    const key = (isOfService ? path.slice(2) : path).join('.')
+    const meant = nearest(path.at(-1)!, COMMON)
+    const unknown = `fleetd does not support this key; ${meant === undefined || meant === path.at(-1) ? 'remove it' : `did you mean ${meant}?`}`
+    field.refuse(REASONS.find(([pattern]) => pattern.test(key))?.[1] ?? unknown)
+  }
 }

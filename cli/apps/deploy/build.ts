@@ -23,12 +23,8 @@ export const DOCKERFILES = ['Dockerfile', 'Containerfile', 'dockerfile'] as cons
 export async function buildImage(caller: Caller, file: DeployFile, build: Build): Promise<string> {
   const paths = await pathArguments(file, build)
   const engine = await workingEngine(caller, file)
-  const settings = [
-    // Use the Docker image format, because podman's default format drops HEALTHCHECK.
-    ...(engine === 'podman' ? ['--format=docker'] : []),
-    ...Object.entries(build.args).map(([name, value]) => `--build-arg=${name}=${value}`),
-    ...(build.target === undefined ? [] : [`--target=${build.target}`]),
-  ]
+  // Use the Docker image format, because podman's default format drops HEALTHCHECK.
+  const settings = [...(engine === 'podman' ? ['--format=docker'] : []), ...flagsOf(build, dirname(file.path))]
   const images: LocalImage[] = []
   for (const platform of build.platform.length === 0 ? [undefined] : new Set(build.platform)) {
     caller.terminal.stderr.write(`building ${file.name}${platform ? ` for ${platform}` : ''} with ${engine}\n`)
@@ -40,9 +36,36 @@ export async function buildImage(caller: Caller, file: DeployFile, build: Build)
   return localSource(images) + (build.platform.length === 0 ? '' : `?platform=${build.platform.join(',')}`)
 }
 
+function flagsOf(build: Build, directory: string): string[] {
+  const each = <T>(
+    flag: string,
+    map: Record<string, T> | undefined,
+    format: (name: string, value: T) => string,
+  ): string[] => Object.entries(map ?? {}).map(([name, value]) => `--${flag}=${format(name, value)}`)
+  const pair = (name: string, value: string): string => `${name}=${value}`
+  const local = (path: string): string => (isRemoteContext(path) ? path : resolve(directory, path))
+  const single = { target: build.target, network: build.network, 'shm-size': build.shmSize }
+  return [
+    ...each('build-arg', build.args, pair),
+    ...Object.entries(single).flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)),
+    ...each('label', build.labels, pair),
+    ...each('build-context', build.contexts, (name, path) => pair(name, local(path))),
+    ...each(
+      'secret',
+      build.secrets,
+      (id, { file, env }) => `id=${id},${file === undefined ? `env=${env}` : `src=${resolve(directory, file)}`}`,
+    ),
+    ...each('ssh', build.ssh, (id, path) => (path === '' ? id : pair(id, resolve(directory, path)))),
+    ...(build.extraHosts ?? []).map(host => `--add-host=${host}`),
+    ...(build.noCache ? ['--no-cache'] : []),
+    ...(build.pull ? ['--pull'] : []),
+  ]
+}
+
 async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags: string[]): Promise<LocalImage> {
-  const tag = tagOf(file.name, flags)
-  const { stdout, stderr, done } = start(caller, engine, ['build', `--tag=${tag}`, ...flags])
+  const inline = file.build?.dockerfileInline
+  const tag = tagOf(file.name, inline === undefined ? flags : [...flags, inline])
+  const { stdout, stderr, done } = start(caller, engine, ['build', `--tag=${tag}`, ...flags], inline)
   for (const output of [stdout, stderr]) output.pipe(caller.terminal.stderr, { end: false })
   await done.catch((cause: Error) => {
     caller.signal.throwIfAborted()
@@ -95,14 +118,16 @@ async function workingEngine(caller: Caller, file: DeployFile): Promise<Engine> 
 }
 
 /** The last arguments of `build`: the Dockerfile and the context. */
-async function pathArguments(file: DeployFile, { context, dockerfile }: Build): Promise<string[]> {
-  if (isRemoteContext(context)) return [...(dockerfile === undefined ? [] : [`--file=${dockerfile}`]), context]
+async function pathArguments(file: DeployFile, { context, dockerfile, dockerfileInline }: Build): Promise<string[]> {
+  const fromInput = dockerfileInline === undefined ? [] : ['--file=-']
+  if (isRemoteContext(context)) return [...(dockerfile === undefined ? fromInput : [`--file=${dockerfile}`]), context]
   const root = resolve(dirname(file.path), context)
   if (!(await stat(root).catch(() => undefined))?.isDirectory())
     throw new FleetError(
       'bad-input',
       `${file.placeOf('build', 'context')}: build.context: there is no directory ${root}`,
     )
+  if (fromInput.length > 0) return [...fromInput, root]
   const found = await findDockerfile(root, dockerfile)
   if (found !== undefined) return [`--file=${found}`, root]
   throw new FleetError(

@@ -144,7 +144,7 @@ export async function findDeployFile(place: string): Promise<string | undefined>
   return undefined
 }
 
-async function openDeployFile(place: string): Promise<{ path: string; yaml: YamlFile; variants: Variant[] }> {
+async function openDeployFile(place: string): Promise<{ path: string; yaml: YamlFile }> {
   const path = await findDeployFile(place)
   if (path === undefined)
     throw new FleetError(
@@ -152,14 +152,21 @@ async function openDeployFile(place: string): Promise<{ path: string; yaml: Yaml
       `there is no ${join(place, DEPLOY_FILE)}; write one with "fleetctl deploy --init"`,
     )
   const yaml = await openYaml(path)
-  const variants = variantsOf(yaml, deployFileSchema).map(each => ({ ...each, value: withoutEmptyKeys(each.value) }))
-  return { path, yaml, variants }
+  return { path, yaml }
 }
+
+const variantsIn = (yaml: YamlFile): Variant[] =>
+  variantsOf(yaml, deployFileSchema).map(each => ({ ...each, value: withoutEmptyKeys(each.value) }))
 
 /** Reads a deploy file and applies the overrides of `environment`. Also validates the other environments. */
 export async function readDeployFile(place: string, environment?: string): Promise<DeployFile> {
-  const { path, yaml, variants: merged } = await openDeployFile(place)
-  const variants = merged.map(interpolated)
+  const { path, yaml } = await openDeployFile(place)
+  return deployFileOf(path, yaml, environment)
+}
+
+/** Like `readDeployFile`, for settings that are in memory. Their relative paths start at the directory of `path`. */
+export function deployFileOf(path: string, yaml: YamlFile, environment?: string): DeployFile {
+  const variants = variantsIn(yaml).map(interpolated)
   const chosen = chooseVariant(path, variants, environment)
   const results = checkVariants(yaml, deployFileSchema, variants, chosen)
   for (const variant of results.keys()) assertFitsManifest(yaml, variant)
@@ -232,11 +239,9 @@ function writtenOf({ value, templates, secretsElsewhere }: Resolved): Record<str
 
 /** Throws if `run` exceeds the manifest size limit. Called before the source is read, which can take minutes. */
 function assertFitsManifest(yaml: YamlFile, variant: Resolved): void {
+  const text = `run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files that are deployed with the app`
   if (encode(writtenOf(variant)).byteLength > LIMITS.manifest)
-    throw new FleetError(
-      'bad-input',
-      `${yaml.placeOf(variant.locate(['run']))}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files that are deployed with the app`,
-    )
+    throw yaml.refusal([{ path: variant.locate(['run']), text }])
 }
 
 const destinationSchema = z.object({
@@ -261,7 +266,8 @@ export async function readDestinations(
   place: string,
   environment?: string,
 ): Promise<{ path: string; chosen: Destination; all: Destination[] }> {
-  const { path, yaml, variants } = await openDeployFile(place)
+  const { path, yaml } = await openDeployFile(place)
+  const variants = variantsIn(yaml)
   const chosen = chooseVariant(path, variants, environment)
   // Look for invalid keys in the environment, because a misspelt "group" would silently select the top-level group.
   const unknown = yaml

@@ -84,7 +84,7 @@ function expand(text: string, variables: Stage['variables']): string {
     return interpolate(text, {
       place: '',
       lookUp: name => variables.get(name),
-      use: (name, value) => value ?? `$${name}`,
+      unset: name => `$${name}`,
     })
   } catch {
     // Keep the text unexpanded: it may use an operator that this parser lacks. If the text is really invalid, the image

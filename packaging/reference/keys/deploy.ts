@@ -12,9 +12,22 @@ import type { Key, Notes } from './types.ts'
 const BUILD: Notes = {
   context: 'A directory, relative to the deploy file, or the URL of a Git repository.',
   dockerfile: { text: 'The file to build, relative to the context.', default: '`Dockerfile` or `Containerfile`' },
+  dockerfileInline: 'The text of the Dockerfile, in place of `dockerfile`.',
   args: 'Build arguments. Every member of the fleet can read them, so pass no credentials.',
   target: { text: 'The stage of the Dockerfile to build.', default: 'the last stage' },
   platform: { text: 'The platforms to build for, such as `linux/amd64` or `linux/arm/v7`.', default: "this machine's" },
+  labels: 'Labels of the image.',
+  contexts: 'More contexts by name, for `COPY --from=NAME`: directories relative to the deploy file, or URLs.',
+  secrets: {
+    text: 'Secrets by id, for `RUN --mount=type=secret`. They stay on this machine.',
+    keys: { file: 'A file, relative to the deploy file.', env: 'A variable of the shell.' },
+  },
+  ssh: 'SSH keys or agent sockets by id, for `RUN --mount=type=ssh`. `default: ""` is the running agent.',
+  network: 'The network of `RUN` instructions, such as `host` or `none`.',
+  extraHosts: 'Lines for `/etc/hosts` during the build, as `NAME:ADDRESS`.',
+  shmSize: 'The size of `/dev/shm` during the build.',
+  noCache: 'Builds every step again. The image, and so the release, may then differ each time.',
+  pull: 'Looks for newer base images.',
 }
 
 const DOMAIN: Notes = {

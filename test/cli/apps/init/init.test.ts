@@ -18,8 +18,9 @@ async function init(files: Record<string, string>, path = '.', ...flags: string[
   }
 }
 
-const COMPOSE = `services:
-  web: { build: ., depends_on: [db], privileged: true, environment: { VERSION: 1.10 } }
+const COMPOSE = `name: shop
+services:
+  web: { build: ., depends_on: [db], post_start: [{ command: a }], environment: { VERSION: "1.10" } }
   db: { image: postgres, environment: { POSTGRES_PASSWORD: hunter2 } }
 `
 
@@ -43,14 +44,14 @@ test.each(['Dockerfile', 'Containerfile'])(
 test('writes a deploy file per Compose service, and prints dropped keys and next steps', async () => {
   const { directory, stdout } = await init({ 'compose.yaml': COMPOSE, Dockerfile: 'FROM a' }, '.', '--group', 'prod')
   const printed = stdout.replaceAll(`${directory}/`, '')
-  expect(printed).toContain('Not carried over:\n  compose.yaml:2: web.privileged: ')
+  expect(printed).toContain('Not carried over:\n  compose.yaml:3: web.post_start: ')
   expect(printed.split('Then run:\n')[1]).toBe(
-    '  fleetctl secret set POSTGRES_PASSWORD --group prod   # the value of POSTGRES_PASSWORD in compose.yaml:3\n' +
+    '  fleetctl secret set DB__POSTGRES_PASSWORD --stack shop --group prod   # the value in compose.yaml:4\n' +
       '  fleetctl deploy deploy.db.yaml\n  fleetctl deploy deploy.web.yaml\n',
   )
   const file = join(directory, 'deploy.web.yaml')
   expect(await readDeployFile(file)).toMatchObject({ group: 'prod', run: { env: { VERSION: '1.10' } }, warnings: [] })
-  expect(readFileSync(file, 'utf8')).toContain('# * web.privileged: ')
+  expect(readFileSync(file, 'utf8')).toContain('# * web.post_start: ')
 })
 
 test('writes nothing if any of the deploy files already exists', async () => {
