@@ -123,7 +123,11 @@ export const LIMITS = {
    */
   tagBytes: 7.5 * 1024,
   addresses: 16,
-  layers: 16,
+  layers: 128,
+  /** How many layers, services or apps of a permit fleetd 0.3 reads in one list. The rest go in fields that it ignores. */
+  listedLayers: 16,
+  /** The maximum size of the compressed rest of a record or health report, once it is unpacked. */
+  overflow: 128 * 1024,
   /** The maximum number of slots per layer. They are named `a` to `i`. */
   slots: 9,
   /** The maximum number of secrets per release, and the maximum size of a secret's value. */
@@ -143,7 +147,7 @@ export const LIMITS = {
   stackSecrets: 1024,
   stackSecretBytes: 2 * 1024 * 1024,
   /** The maximum number of services per node. */
-  services: 16,
+  services: 128,
   /** The maximum number of scheduled jobs per app. */
   jobs: 16,
   /** The maximum number of host promises per node. */

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { layerLimitIn } from '../../protocol/index.ts'
 import type { NodeDeps } from '../api/deps.ts'
 import { assertCanListen } from '../api/listen-check.ts'
 import type { LogTap } from '../base/log.ts'
@@ -54,7 +55,7 @@ export async function startFleetd(
   const { node, live } = context
   const { network, now, random } = node
   const handlers = await wireHandlers(context)
-  const layers = createLayerSet()
+  const layers = createLayerSet(() => layerLimitIn(node.directory.all()))
   const selectors = { compileSelectors, labelsOf }
   const ledger = createLedger(node, { holdsPermit: layers.holdsPermit, selectors }, config.voterTimeout)
   let servers: Servers | undefined

@@ -168,10 +168,16 @@ function healthReportOf(sources: HealthSources): SelfReport {
     .kept()
     .filter(image => images.get(image) !== undefined)
     .slice(0, LIMITS.namedCopies)
-  const reported = [...new Set<Digest>([...wanted, ...copies, ...images.servable().toReversed()])].slice(
-    0,
-    LIMITS.images,
+  const statuses = layers.map(reportedStatus)
+  const servable = images.servable()
+  // A host with many apps has more images than the list holds, and their digests are in the report already.
+  const wholeLayers = statuses.flatMap(({ digest }, at) =>
+    at >= LIMITS.listedLayers && digest !== null && servable.includes(digest) && replicator.isWhole(digest) ? at : [],
   )
+  const implied = new Set(wholeLayers.map(at => statuses[at]!.digest))
+  const reported = [...new Set<Digest>([...wanted, ...copies, ...servable.toReversed()])]
+    .filter(image => !implied.has(image))
+    .slice(0, LIMITS.images)
   const whole = reported.filter(replicator.isWhole)
   const inventory = replicator.inventory()
   const serviceStates = services.states()
@@ -182,9 +188,10 @@ function healthReportOf(sources: HealthSources): SelfReport {
     ...(promiseStates === undefined ? {} : { promises: promiseStates }),
     health,
     reason: reason.slice(0, 512),
-    layers: layers.map(reportedStatus),
+    layers: statuses,
     images: [...whole, ...reported.filter(image => !whole.includes(image))],
     whole: whole.length,
+    ...(wholeLayers.length === 0 ? {} : { wholeLayers }),
     ...(inventory === undefined ? {} : { inventory }),
     full: replicator.isFull(),
     taint: drift.taints(),

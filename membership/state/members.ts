@@ -3,6 +3,7 @@ import {
   type Coordinate,
   type Digest,
   type Health,
+  type HealthReport,
   type Inventory,
   type LayerStatus,
   type Millis,
@@ -357,8 +358,7 @@ export function viewOf(member: Member): MemberSnapshot {
     reason: healthReport?.body.reason ?? '',
     taint: healthReport?.body.taint ?? NONE,
     drained: healthReport?.body.drained ?? null,
-    images: healthReport?.body.images ?? NONE,
-    whole: healthReport?.body.images.slice(0, healthReport.body.whole ?? 0) ?? NONE,
+    ...(healthReport === undefined ? { images: NONE, whole: NONE } : imagesOf(healthReport.body)),
     inventory: healthReport?.body.inventory ?? null,
     full: healthReport?.body.full ?? false,
     services: servicesOf(member.entry),
@@ -372,4 +372,10 @@ export function viewOf(member: Member): MemberSnapshot {
     since: millis(Math.floor(member.since)),
     ...(record.body.class === 'intermittent' && { heardAt: millis(Math.floor(member.heardAt)) }),
   }
+}
+
+function imagesOf({ images, whole = 0, wholeLayers, layers }: HealthReport): Pick<MemberSnapshot, 'images' | 'whole'> {
+  if (wholeLayers === undefined) return { images, whole: images.slice(0, whole) }
+  const installed = wholeLayers.flatMap(at => layers[at]?.digest ?? [])
+  return { images: [...images, ...installed], whole: [...images.slice(0, whole), ...installed] }
 }

@@ -4,8 +4,8 @@
 import type { PermitView, Remedy, Standing } from '../api/index.ts'
 import type { NodeId } from '../identity/ids.ts'
 import { formatDuration, span } from '../input/duration.ts'
-import { LIMITS } from '../limits.ts'
 import type { LayerStatus } from '../statements/member.ts'
+import { MAXIMUM_OF_LAYERS } from './layer-limit.ts'
 
 /** What is known about a host apart from any one app. */
 export interface ServiceFacts {
@@ -108,7 +108,7 @@ const WORDINGS: { readonly [Code in HostCause['code']]: Wording<HostCause & { co
   'needs-upgrade': { text: ({ reason }) => `the host's fleetd is too old: it ${reason}; upgrade fleetd on that host` },
   stopped: { text: () => 'it is stopped' },
   'layer-limit': {
-    text: () => `the host already has the maximum of ${LIMITS.layers} layers; undeploy or move another app`,
+    text: () => `the host already has ${MAXIMUM_OF_LAYERS}; undeploy or move another app`,
   },
   'not-reported': { text: () => 'it has not reported the app yet; the rollout is under way' },
   'not-installed': {

@@ -3,6 +3,7 @@ import { enumOr, openEnum } from '../codec/newer.ts'
 import { packedCoordinate } from '../coordinate.ts'
 import { LIMITS } from '../limits.ts'
 import { address, bytes, counter, digest, label, nodeClass, nodeId, reason, tags, time } from './fields.ts'
+import { packOverflow, unpackOverflow } from './overflow.ts'
 import type { StatementKind } from './statement.ts'
 import { hostTags, joinTags, splitTags } from './tags.ts'
 
@@ -32,7 +33,7 @@ export const privateNetworkSchema = z.object({
   key: z.string().regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/),
   port,
   /** The first address of each of the host's blocks. */
-  blocks: z.array(z.ipv4()).max(16),
+  blocks: z.array(z.ipv4()).max(32),
   /** `address` is that of the instance which gets the app's traffic, if one is running. */
   apps: z
     .array(
@@ -56,7 +57,7 @@ export const privateNetworkSchema = z.object({
         services: z.array(z.object({ name: serviceName, isHealthy: z.boolean() })).max(LIMITS.services),
       }),
     )
-    .max(128),
+    .max(2 * LIMITS.layers),
 })
 export type PrivateNetworkRecord = z.infer<typeof privateNetworkSchema>
 
@@ -116,8 +117,11 @@ export const recordSchema = z.object({
 export type NodeRecord = z.infer<typeof recordSchema>
 export const RECORD: StatementKind<NodeRecord> = {
   domain: 'fleetd/record/1',
-  schema: recordSchema.extend({ tags, extendedTags: tags.optional() }).transform(joinTags),
-  toWire: splitTags,
+  schema: z.preprocess(
+    unpackOverflow,
+    recordSchema.extend({ tags, extendedTags: tags.optional() }).transform(joinTags),
+  ),
+  toWire: record => packOverflow(splitTags(record)),
   maxBytes: LIMITS.record,
   tooLarge: { subject: "this host's tags, services, addresses and invite", remedy: 'remove or shorten some tags' },
 }
@@ -231,6 +235,8 @@ export const healthReportSchema = z.object({
   images: z.array(digest).max(LIMITS.images),
   /** The first `whole` entries of `images` are complete. */
   whole: counter.optional(),
+  /** The positions of the `layers` whose images are complete, but left out of `images` to save room. */
+  wholeLayers: z.array(counter).max(LIMITS.layers).optional(),
   /** Present if the node holds more replicas than `images` can list. */
   inventory: inventorySchema.optional(),
   /** The node has no space for its assigned replicas, so other nodes must take them. */
@@ -248,7 +254,8 @@ export const healthReportSchema = z.object({
 export type HealthReport = z.infer<typeof healthReportSchema>
 export const HEALTH_REPORT: StatementKind<HealthReport> = {
   domain: 'fleetd/vitals/1',
-  schema: healthReportSchema,
+  schema: z.preprocess(unpackOverflow, healthReportSchema),
+  toWire: packOverflow,
   maxBytes: LIMITS.healthReport,
 }
 

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { capabilitiesOf, LIMITS, type Millis, type NodeId, type Placement } from '../../protocol/index.ts'
+import { capabilitiesOf, LIMITS, layerLimitIn, type Millis, type NodeId, type Placement } from '../../protocol/index.ts'
 import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import { coversHost } from '../ledger/state/state.ts'
@@ -32,6 +32,7 @@ export function replicaHosts(
   const { layer, assignment } = app
   const { value, members } = view
   const assigned = new Set(assignment)
+  const layerLimit = layerLimitIn(members).count
   const withData = [...dataOf(view, app).hosts.map(({ node }) => node), ...(view.restored ?? [])]
   const dataRankOf = (node: NodeId): number | undefined =>
     withData.includes(node) ? withData.indexOf(node) : undefined
@@ -70,7 +71,7 @@ export function replicaHosts(
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
         dataRank: dataRankOf(node),
         load,
-        atLayerLimit: taken >= LIMITS.layers && !layers.some(each => each.layer === layer),
+        atLayerLimit: taken >= layerLimit && !layers.some(each => each.layer === layer),
         lacksMemory: lacksMemory(member),
         lacksPort: conflictOn(member) !== undefined,
       }
@@ -157,7 +158,7 @@ export function canVacate(view: PlacementView, app: App, node: NodeId): boolean 
  */
 export function hostsAtLayerLimit(view: PlacementView, app: App): ListedMember[] {
   const { placement } = app
-  if (placement?.replicas == null || !view.members.some(({ layers }) => layers.length >= LIMITS.layers)) return []
+  if (placement?.replicas == null || !view.members.some(({ layers }) => layers.length >= LIMITS.listedLayers)) return []
   const usable = replicaHosts(view, app, placement).filter(({ matches, state }) => matches && state === 'up')
   const full = usable.filter(({ atLayerLimit }) => atLayerLimit).map(({ node }) => node)
   return usable.length - full.length >= placement.replicas ? [] : membersIn(view, full)

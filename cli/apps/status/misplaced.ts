@@ -1,7 +1,7 @@
 // Describes apps that run on too many or too few hosts. `status` imports this file, so it loads with every command.
 
 import type { AppView, DomainView, GroupVoters, Release } from '../../../protocol/index.ts'
-import { LIMITS } from '../../../protocol/limits.ts'
+import { MAXIMUM_OF_LAYERS } from '../../../protocol/rollouts/layer-limit.ts'
 import type { Context } from '../../context.ts'
 import { plural, size, span } from '../../output/text.ts'
 import { listed } from '../deploy/preflight.ts'
@@ -41,7 +41,7 @@ export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 
   const shortages = shortagesOf(view)
   if (needsHost && shortages.length > 0) return [shortfall, ...shortages].join('; ')
   if (needsHost && atLayerLimit !== undefined)
-    return `${shortfall}; these hosts already have the maximum of ${LIMITS.layers} layers: ${listed(atLayerLimit)}`
+    return `${shortfall}; these hosts already have ${MAXIMUM_OF_LAYERS}: ${listed(atLayerLimit)}`
   if (isUnassigned) return `${shortfall}; too few available hosts match its placement`
   if (hasAllHosts) return shortfall
   if (placement.failover === null)

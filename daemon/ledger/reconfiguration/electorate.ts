@@ -1,4 +1,4 @@
-import { hasFeatures, type Millis, type NodeId } from '../../../protocol/index.ts'
+import { hasFeatures, type Millis, mayVoteOnLayers, type NodeId } from '../../../protocol/index.ts'
 import {
   capabilitiesOfLedger,
   type Electorate,
@@ -31,7 +31,10 @@ export function electorateOf(
 ): Electorate {
   const { group, voters } = value
   const { isReadableBy } = capabilitiesOfLedger(value)
-  const all = directory.all().filter(member => isReadableBy(member) && hasFeatures(member, value.requires ?? []))
+  const mayVote = mayVoteOnLayers(directory.all(), group)
+  const all = directory
+    .all()
+    .filter(member => isReadableBy(member) && mayVote(member) && hasFeatures(member, value.requires ?? []))
   const replaced = new Set(all.filter(directory.isSpare).map(member => member.replaces!.node))
   const steadySince = now() - MIN_ALIVE_MS
   const candidates = all.map(

@@ -5,6 +5,7 @@ import {
   FleetError,
   LIMITS,
   type Millis,
+  mayVoteOnLayers,
   type NodeId,
   type Random,
   type Recovery,
@@ -107,6 +108,7 @@ const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValu
 function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: NodeId) => boolean): readonly NodeId[] {
   const candidates = all
     .filter(capabilitiesOfLedger(base).isReadableBy)
+    .filter(mayVoteOnLayers(all, base.group))
     .map(({ id, zone, group, status, class: of }) => ({
       node: id,
       zone,

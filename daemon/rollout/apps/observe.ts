@@ -5,6 +5,7 @@ import {
   type Digest,
   isReachable,
   type LayerStatus,
+  layerLimitIn,
   type Manifest,
   type Millis,
   type NodeId,
@@ -125,12 +126,13 @@ function withStanding(hosts: readonly Seen[], app: AppState, group: ObservedGrou
   const now = Date.now() as Millis
   const bearers = new Map<string, number>()
   for (const { name } of group.members) bearers.set(name, (bearers.get(name) ?? 0) + 1)
+  const layerLimit = layerLimitIn(group.members).count
   return mapInTurns(hosts, seen => {
     const { member, layer, report } = seen
     const waits = report !== undefined && layer?.state === 'waiting' && isOver(app.phase)
     const blocked = waits ? group.blockersOf(member.id, app.layer) : undefined
     const hasNamesake = bearers.get(member.name)! > 1
-    const facts = { ...seen, now, app, plans: group.plan, labels: labelsOf(member), hasNamesake, blocked }
+    const facts = { ...seen, now, app, plans: group.plan, labels: labelsOf(member), hasNamesake, blocked, layerLimit }
     return { ...facts, standing: standingOf(facts) }
   })
 }

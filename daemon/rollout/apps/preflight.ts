@@ -4,7 +4,10 @@ import {
   capabilitiesOfMembers,
   FleetError,
   type HostVerdict,
+  type LayerLimit,
   LIMITS,
+  layerLimitIn,
+  maximumOfLayers,
   type Preflight,
   type Release,
   settings,
@@ -52,9 +55,12 @@ export function createPreflight(
           : 'app deployments are off by default on this host, because an older fleetd created its data directory; set "releases: true" in its configuration and restart fleetd',
       )
     const others = layers.all.filter(each => each.name !== layer && !each.isGone())
-    if (others.length >= LIMITS.layers) refuse(`the host already has the maximum of ${LIMITS.layers} layers`)
+    const limit = layerLimitIn(members.all())
+    // A host keeps the apps that it had before an older member joined.
+    const isNew = !layers.all.some(each => each.name === layer && !each.isEmpty())
+    if (isNew && others.length >= limit.count) refuse(`the host already has ${maximumOfLayers(limit)}`)
     const workload = releaseWorkload(kind, release)
-    verifyServices(layer, Object.keys(workload.run.services))
+    verifyServices(layer, Object.keys(workload.run.services), limit)
     const directory = join(config.dataDir, LAYERS, layer)
     const runtimes = createRuntimes({ node: network.self, layer, directory, host, log })
     const { network: kindOfNetwork, domains, ingress } = workload.run
@@ -97,7 +103,7 @@ export function createPreflight(
     if (old !== undefined) refuse(`"${setting}" needs a newer fleetd on every host of the group; upgrade ${old.name}`)
   }
 
-  function verifyServices(layer: string, names: readonly string[]): void {
+  function verifyServices(layer: string, names: readonly string[], limit: LayerLimit): void {
     for (const name of names) {
       const owner = services.layerOf(name)
       if (owner !== undefined && owner !== layer)
@@ -105,10 +111,11 @@ export function createPreflight(
           `${owner === null ? "the host's configuration" : `app ${owner}`} already defines a service named ${name}; choose a different name`,
         )
     }
-    const others = (services.offered() ?? []).filter(({ name }) => services.layerOf(name) !== layer)
-    if (others.length + names.length > LIMITS.services)
+    const offered = services.offered() ?? []
+    const others = offered.filter(({ name }) => services.layerOf(name) !== layer)
+    if (others.length + names.length > Math.max(limit.count, offered.length))
       refuse(
-        `with this release, the host would offer more than ${LIMITS.services} services, which is the limit for one host`,
+        `with this release, the host would offer more than ${limit.count} services, which is the limit for one host${limit.note}`,
       )
   }
 

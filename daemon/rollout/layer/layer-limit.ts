@@ -1,7 +1,7 @@
 // Limits the number of layers on a host. Health reports and host permits list at most LIMITS.layers layers, so any
 // further app would not be protected by its budget.
 
-import { AGENT_LAYER, FleetError, LIMITS } from '../../../protocol/index.ts'
+import { AGENT_LAYER, FleetError, type LayerLimit, LIMITS, maximumOfLayers } from '../../../protocol/index.ts'
 import type { LayerView } from './view.ts'
 
 export type CountedLayer = Pick<LayerView, 'name' | 'isGone' | 'isEmpty'>
@@ -18,14 +18,14 @@ export function listedLayers<T extends CountedLayer>(layers: readonly T[]): T[] 
  * Returns a function that reserves room under the layer limit before an app is installed. That function throws
  * `refused` if the limit has been reached.
  */
-export function createLayerLimit(layers: readonly CountedLayer[]): (name: string) => void {
+export function createLayerLimit(layers: readonly CountedLayer[], limit: () => LayerLimit): (name: string) => void {
   const reserved = new Set<string>()
   return name => {
     for (const layer of layers) if (layer.isGone() || !layer.isEmpty()) reserved.delete(layer.name)
     const taken = layers.filter(layer => !layer.isEmpty() || reserved.has(layer.name))
     if (taken.some(layer => layer.name === name)) return
-    if (taken.length >= LIMITS.layers)
-      throw new FleetError('refused', `the host already has the maximum of ${LIMITS.layers} layers`)
+    if (taken.length >= limit().count)
+      throw new FleetError('refused', `the host already has ${maximumOfLayers(limit())}`)
     reserved.add(name)
   }
 }

@@ -1,4 +1,4 @@
-import type { Digest } from '../../../protocol/index.ts'
+import type { Digest, LayerLimit } from '../../../protocol/index.ts'
 import { createListeners } from '../../base/listeners.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { RetentionReason } from '../../images/index.ts'
@@ -45,7 +45,7 @@ export interface LayerSet {
   stop(options: { leave: boolean }): Promise<void>
 }
 
-export function createLayerSet(): LayerSet {
+export function createLayerSet(limit: () => LayerLimit): LayerSet {
   const all: Layer[] = []
   const drivers = new Map<string, Driver>()
   const observations = createListeners<[ObservedLedgers]>()
@@ -80,7 +80,7 @@ export function createLayerSet(): LayerSet {
       drivers.set(layer.name, driver)
       all.push(layer)
     },
-    reserve: createLayerLimit(all),
+    reserve: createLayerLimit(all, limit),
     markLoaded() {
       isLoaded = true
     },

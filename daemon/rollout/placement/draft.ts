@@ -1,5 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
-import { FleetError, isReachable, LIMITS, type NodeId, type Placement, type Plan } from '../../../protocol/index.ts'
+import {
+  FleetError,
+  isReachable,
+  layerLimitIn,
+  maximumOfLayers,
+  type NodeId,
+  type Placement,
+  type Plan,
+} from '../../../protocol/index.ts'
 import {
   type App,
   areTogether,
@@ -151,7 +159,7 @@ function changeTo(
       membersAmong(view, hosts, host => host.state === 'up' && fallsShort(host)),
     )
     const atLimit = membersAmong(view, hosts, host => host.state === 'up' && host.atLayerLimit === true)
-    throw atLimit.length > 0 ? layerLimitRefusal(app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
+    throw atLimit.length > 0 ? layerLimitRefusal(view, app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
   // If the placement is unchanged, a plan moves replicas only if they are pinned or a current host lacks a port or the
@@ -211,11 +219,11 @@ function assertNotStranded({ value, members }: PlacementView, { layer }: App, as
   )
 }
 
-function layerLimitRefusal({ layer }: App, full: readonly ListedMember[]): FleetError {
+function layerLimitRefusal({ members }: PlacementView, { layer }: App, full: readonly ListedMember[]): FleetError {
   const names = full.slice(0, MAX_NAMED).map(({ name }) => name)
   return new FleetError(
     'refused',
-    `cannot place ${layer} because these hosts already have the maximum of ${LIMITS.layers} layers: ${names.join(', ')}; undeploy or move another app, or add a host`,
+    `cannot place ${layer} because these hosts already have ${maximumOfLayers(layerLimitIn(members))}: ${names.join(', ')}; undeploy or move another app, or add a host`,
   )
 }
 

@@ -46,6 +46,8 @@ type Member = Pick<
 
 /** What is known about one layer of one member. */
 export interface HostFacts {
+  /** How many layers a host may have, if fewer than usual. */
+  readonly layerLimit?: number
   readonly now: Millis
   readonly app: AppState
   readonly plans: PlanLookup
@@ -129,10 +131,10 @@ function whyOffTarget(facts: HostFacts): HostCause | undefined {
   return { code: isStuck ? 'stuck' : 'converging', state, detail }
 }
 
-function whyMissing({ app, member, report }: HostFacts): HostCause {
+function whyMissing({ app, member, report, layerLimit = LIMITS.layers }: HostFacts): HostCause {
   if (app.stopped) return { code: 'stopped' }
   if (!capabilitiesOf(member).understandsReleases) return { code: 'too-old-for-releases', version: member.version }
-  if (member.layers.length >= LIMITS.layers) return { code: 'layer-limit' }
+  if (member.layers.length >= layerLimit) return { code: 'layer-limit' }
   return { code: report === undefined && !isOver(app.phase) ? 'not-reported' : 'not-installed' }
 }
 

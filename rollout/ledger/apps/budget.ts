@@ -1,7 +1,7 @@
 import type { Plan } from '../../../protocol/index.ts'
 import { type BudgetRequest, budgetOutsideRollout, overBudget } from '../rules/budget.ts'
 import { activePhase, isForward } from '../rules/stages.ts'
-import { coversHost } from '../state/state.ts'
+import { coversHost, listsApp } from '../state/state.ts'
 import type { App, AppState, Budget, Permit, Refusal } from '../state/value.ts'
 
 export const budgetAfter = (plan: Plan): Budget => ({
@@ -10,7 +10,10 @@ export const budgetAfter = (plan: Plan): Budget => ({
 })
 
 /** Whether a permit or an unavailable member counts against an app's limit on hosts that may be down at once. */
-export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'node'> & Partial<Permit>): boolean {
+export function disrupts(
+  state: App,
+  { node, app, apps, moreApps, kind }: Pick<Permit, 'node'> & Partial<Permit>,
+): boolean {
   const { layer, assignment, incoming } = state
   if (app === layer || !coversHost({ app, apps })) return app === layer
   // If the rollout is moving a replica to this host, a drain or system update there counts against the app's budget,
@@ -18,7 +21,9 @@ export function disrupts(state: App, { node, app, apps, kind }: Pick<Permit, 'no
   // another host yet, so counting the failure would block the rollout.
   const isIncoming =
     (kind === 'drain' || app !== undefined) && isForward(activePhase(state)) && incoming?.includes(node) !== false
-  return apps === undefined || (apps.includes(layer) && (assignment?.includes(node) !== false || isIncoming))
+  return (
+    apps === undefined || (listsApp({ apps, moreApps }, layer) && (assignment?.includes(node) !== false || isIncoming))
+  )
 }
 
 /** Like `overBudget`, but counts only the permits and unavailable members that affect this app. */

@@ -7,7 +7,7 @@ import { hasFailed, isForward, isOver, limitReached } from '../rules/stages.ts'
 import { permitKindFor } from '../rules/turn.ts'
 import { describeWait } from '../state/reasons.ts'
 import { rosterIdOf } from '../state/roster-id.ts'
-import { coversHost } from '../state/state.ts'
+import { coversHost, permitApps } from '../state/state.ts'
 import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../state/value.ts'
 import { stateOf } from './app.ts'
 import { disrupts, overAppBudget } from './budget.ts'
@@ -16,7 +16,7 @@ import { awaitsPreDeploy } from './runs.ts'
 import { settled } from './target.ts'
 
 type Request = ActionOf<'grant'>
-type Grant = Pick<Permit, 'kind' | 'generation' | 'holder' | 'seat' | 'app' | 'apps'>
+type Grant = Pick<Permit, 'kind' | 'generation' | 'holder' | 'seat' | 'app' | 'apps' | 'moreApps'>
 
 /** The maximum number of permits that record their holder's name. The limit keeps the ledger value small. */
 const MAX_NAMED_PERMITS = 64
@@ -64,7 +64,8 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
   const { token, kind, holder } = held
   // A ledger recovery leaves a drained host with a placeholder permit of kind `recover`. Turn that back into a drain
   // permit, so that rollouts skip the host again.
-  if (kind === 'recover' && drain === true && renew === true) return { ...held, kind: 'drain', apps }
+  if (kind === 'recover' && drain === true && renew === true)
+    return { ...held, kind: 'drain', ...(apps && permitApps(apps)) }
   const isSame = reboot !== undefined ? holder === reboot : drain === true ? kind === 'drain' : held.app === app
   if (isSame) return refuse('unchanged', 'the node already holds a permit')
   const client = holder === undefined ? '' : ` for client ${JSON.stringify(holder)}`
@@ -76,7 +77,7 @@ function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): P
 
 /** Refuses a permit that takes the whole host down if that would exceed the budget of any other app on the host. */
 function overOthersBudget(ledger: AppLedger, request: Request, grant: Grant): Refusal | undefined {
-  for (const layer of grant.apps ?? []) {
+  for (const layer of [...(grant.apps ?? []), ...(grant.moreApps ?? [])]) {
     const app = stateOf(ledger, layer)
     if (layer === grant.app || !disrupts(app, { node: request.node, ...grant })) continue
     const over = overAppBudget(app, undefined, request, app.budget.hosts)
@@ -96,7 +97,7 @@ function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): 
     return refuse('phase', `generation ${active.generation} is ${active.phase}: reboots wait until the rollout ends`)
   const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
   const over = apps.length === 0 ? overBareBudget(ledger, request) : undefined
-  return over ?? { ...kind, generation: ledger.generation, apps }
+  return over ?? { ...kind, generation: ledger.generation, ...permitApps(apps) }
 }
 
 /**
@@ -120,7 +121,7 @@ function forApp(state: AppState, request: Request, plan: Plan | undefined): Gran
       kind,
       generation: app.generation,
       app: app.layer,
-      ...(apps && { apps }),
+      ...(apps && permitApps(apps)),
       ...(kind === 'renew' || rosterId === node ? {} : { seat: rosterId }),
     }
   )

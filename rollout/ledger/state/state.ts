@@ -1,14 +1,15 @@
-import type {
-  Dependencies,
-  Digest,
-  Millis,
-  NodeId,
-  Placement,
-  RolloutPhase,
-  RunResult,
-  Selector,
-  StackPhase,
-  StepState,
+import {
+  type Dependencies,
+  type Digest,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  type Placement,
+  type RolloutPhase,
+  type RunResult,
+  type Selector,
+  type StackPhase,
+  type StepState,
 } from '../../../protocol/index.ts'
 
 /**
@@ -32,8 +33,19 @@ export const coversHost = ({ app, apps }: Pick<Permit, 'app' | 'apps'>): boolean
  * Whether a permit was counted against the budgets of all `needed` apps. This can be false after a lost reply: the
  * retry gets the original permit, but the host may have started another app in between.
  */
-export const coversApps = ({ app, apps }: Pick<Permit, 'app' | 'apps'>, needed: readonly string[]): boolean =>
-  needed.every(each => each === app || (apps?.includes(each) ?? app === undefined))
+export const coversApps = (permit: Pick<Permit, 'app' | 'apps' | 'moreApps'>, needed: readonly string[]): boolean =>
+  needed.every(
+    each => each === permit.app || (permit.apps === undefined ? permit.app === undefined : listsApp(permit, each)),
+  )
+
+export const listsApp = ({ apps, moreApps }: Pick<Permit, 'apps' | 'moreApps'>, app: string): boolean =>
+  apps?.includes(app) === true || moreApps?.includes(app) === true
+
+/** Splits a host's apps into the fields of its permit. */
+export const permitApps = (apps: readonly string[]): Pick<Permit, 'apps' | 'moreApps'> =>
+  apps.length <= LIMITS.listedLayers
+    ? { apps }
+    : { apps: apps.slice(0, LIMITS.listedLayers), moreApps: apps.slice(LIMITS.listedLayers) }
 
 /** A host's right to be down. Permits never expire, because a vanished holder must still count against the budget. */
 export interface Permit {
@@ -57,6 +69,8 @@ export interface Permit {
    * The apps that a drain, reboot or system update takes down. If both `app` and `apps` are absent, all apps go down.
    */
   readonly apps?: readonly string[] | undefined
+  /** The rest of `apps`. fleetd 0.3 could not read a ledger with a longer list. */
+  readonly moreApps?: readonly string[] | undefined
 }
 
 /** The group-wide fields of a ledger, common to all formats. */

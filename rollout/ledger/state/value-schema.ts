@@ -55,6 +55,7 @@ const permit = z.looseObject({
   seat: node.optional(),
   app: label.optional(),
   apps: appNames.optional(),
+  moreApps: appNames.optional(),
 })
 
 const phase = z.enum(PHASES)

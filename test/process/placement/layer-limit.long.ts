@@ -25,11 +25,11 @@ test('a host with the maximum number of layers installs another app only after o
     await hosts[1].json('tags', '--set', `${name}=yes`)
     await expect
       .poll(async () => (await hosts[1].ctl('rollout', 'explain', 'n1')).stdout, SOON)
-      .toMatch(new RegExp(`unpack ${name}:.*maximum of 16 layers`))
+      .toMatch(new RegExp(`unpack ${name}:.*maximum of 128 layers`))
     // The view of an app takes its hosts from the member list, which gets a new tag a moment later than the layer does.
     await expect
       .poll(async () => (await appView(hosts[1], name)).hosts.find(host => host.name === 'n1')?.problem, SOON)
-      .toContain('maximum of 16')
+      .toContain('maximum of 128')
     expect(await app.answering()).toEqual([0])
     await hosts[1].json('tags', '--delete', other)
     await expect.poll(app.answering, SOON).toEqual([0, 1])

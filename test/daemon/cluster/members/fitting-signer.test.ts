@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { fittingSigner } from '../../../../daemon/cluster/members/fitting-signer.ts'
 import { generateKeyPair, LIMITS, millis, type NodeRecord, RECORD, sign } from '../../../../protocol/index.ts'
@@ -34,5 +35,7 @@ test('drops the private network from a member record before its last address', (
     (kind, body) => sign(kind, '', millis(1), body, [key]),
     () => undefined,
   )
-  expect(signer(RECORD, { addresses, network: { key: 'x'.repeat(LIMITS.record) } }).body).toEqual({ addresses })
+  expect(signer(RECORD, { addresses, network: { key: randomBytes(LIMITS.record).toString('hex') } }).body).toEqual({
+    addresses,
+  })
 })

@@ -25,7 +25,7 @@ function viewOf(...hosts: object[]) {
     status: 'alive',
     drained: null,
     tags: {},
-    features: ['releases', 'app-ledger', RUNS_RELEASES],
+    features: ['releases', 'app-ledger', 'stacks', RUNS_RELEASES],
     layers: [],
     ...host,
   }))
@@ -51,11 +51,19 @@ test('moves a replica off a host that is at its layer limit, unless the replica 
 
 test('refuses to scale onto a host at the layer limit', async () => {
   await expect(draftPlacement(viewOf({}, FULL), ledger.app(), { ...placement, replicas: 2 })).rejects.toThrow(
-    'maximum of 16 layers: n1',
+    'maximum of 128 layers: n1',
   )
 })
 
 test('status names the hosts that have no room for a replica', async () => {
-  expect((await statusOf(FULL)).hosts[0]!.problem).toContain('maximum of 16 layers')
-  expect(missingReplicas(await statusOf(LOST, FULL))).toContain('maximum of 16 layers: n1')
+  expect((await statusOf(FULL)).hosts[0]!.problem).toContain('maximum of 128 layers')
+  expect(missingReplicas(await statusOf(LOST, FULL))).toMatch(/maximum of 128 layers .*: n1/)
+})
+
+test('keeps the limit of 16 layers while a member runs an older fleetd', async () => {
+  const [busy, old] = [{ layers: layers(16) }, { features: ['releases', 'app-ledger'] }]
+  const scale = (third: object) => draftPlacement(viewOf({}, busy, third), ledger.app(), { ...placement, replicas: 2 })
+  await expect(scale(old)).rejects.toThrow('maximum of 16 layers (128 once fleetd is upgraded on n2): n1')
+  await scale({ ...old, status: 'left' })
+  expect((await statusOf(busy, old)).hosts[0]!.problem).toContain('16 in a fleet with fleetd 0.3')
 })

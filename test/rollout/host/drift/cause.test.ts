@@ -86,7 +86,7 @@ const CASES: Record<Exclude<HostCause['code'], Elsewhere>, [facts: () => object,
   ],
   'layer-limit': [
     () => factsOf(onV1(), { layers: Array(LIMITS.layers).fill({ layer: 'other' }) }),
-    /maximum of 16 layers; undeploy or move another app$/,
+    /maximum of 128 layers .*; undeploy or move another app$/,
     'converging',
   ],
   'not-reported': [() => factsOf(onV1().start('v2'), NO_LAYER), /^it has not reported the app yet/, 'rollout'],

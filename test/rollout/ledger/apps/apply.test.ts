@@ -83,6 +83,14 @@ test('a host can be drained only if the disruption budgets of all its apps allow
   expect(ledger.act(drain(b, 'app')).attempt(drain(c, 'app'))).toMatchObject({ refused: 'budget' })
 })
 
+test("a drain counts against the budget of an app that is past the first 16 of its host's", () => {
+  const drain = (node: NodeId, prefix: string) =>
+    grant(node, { drain: true, apps: [...Array.from({ length: 20 }, (_, at) => `${prefix}${at}`), 'db'] })
+  const ledger = group().roll('db1', DB).act(drain(a, 'a'))
+  expect(ledger.value.permits[0]!.apps).toHaveLength(16)
+  expect(ledger.attempt(drain(b, 'b'))).toMatchObject({ reason: expect.stringMatching(/^db: /) })
+})
+
 describe('OS rollouts', () => {
   const OS = { layer: 'os', maxUnavailable: 3 }
   const system = (node: NodeId, rest = {}) => grant(node, { app: 'os', apps: ['os', 'db'], ...rest })
