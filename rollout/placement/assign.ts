@@ -15,6 +15,8 @@ export interface ReplicaHost {
   readonly replica: 'serving' | 'present' | 'none'
   /** Set if the host has data of the app: 0 for the oldest data, 1 for the next, and so on. */
   readonly dataRank?: number | undefined
+  /** How many of the apps that share a volume with this one run on the host. */
+  readonly partners?: number
   /** The number of other apps on the host. */
   readonly load: number
   /** Whether the host's other apps leave too little memory for a replica. */
@@ -106,6 +108,7 @@ const comparing =
   (a: ReplicaHost, b: ReplicaHost): number =>
     (pinned ? byData(a, b) : 0) ||
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
+    (b.partners ?? 0) - (a.partners ?? 0) ||
     Number(hasRoom(b)) - Number(hasRoom(a)) ||
     (perZone.get(a.zone) ?? 0) - (perZone.get(b.zone) ?? 0) ||
     byData(a, b) ||

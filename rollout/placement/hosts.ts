@@ -12,6 +12,7 @@ import { matchesPlacement } from './match.ts'
 import { lacksMemoryFor, lacksMemoryToDeploy } from './memory.ts'
 import { portConflictFor, portConflictToDeploy } from './ports.ts'
 import type { Requirements, RequirementsView } from './requirements.ts'
+import { volumePartners } from './volumes.ts'
 
 /** A group as one node sees it. */
 export interface PlacementView extends RequirementsView, MembersView {
@@ -47,6 +48,7 @@ export function replicaHosts(
   )
   // Use permits to find the hosts that are updating the app, because health reports may not show an update in progress.
   const replacing = new Set(value.permits.flatMap(({ node, app }) => (app === layer ? [node] : [])))
+  const partners = volumePartners(view, app, release)
   const listed = members
     .filter(({ id, group }) => group === value.group || assigned.has(id))
     .map((member): ReplicaHost => {
@@ -70,6 +72,7 @@ export function replicaHosts(
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
         dataRank: dataRankOf(node),
+        partners: member.status === 'alive' ? partners.filter(({ hosts }) => hosts.includes(node)).length : 0,
         load,
         atLayerLimit: taken >= layerLimit && !layers.some(each => each.layer === layer),
         lacksMemory: lacksMemory(member),

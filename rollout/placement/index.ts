@@ -21,4 +21,4 @@ export {
   type Requirements,
   type RequirementsLookup,
 } from './requirements.ts'
-export { areTogether, type VolumePartner, volumePartners } from './volumes.ts'
+export { areTogether, placedOn, type VolumePartner, volumePartners } from './volumes.ts'

@@ -21,6 +21,7 @@ import {
   NO_REQUIREMENTS,
   needsAnything,
   type PlacementView,
+  placedOn,
   portConflictToDeploy,
   type ReplicaHost,
   type Requirements,
@@ -75,7 +76,7 @@ export async function draftPlacement(
   )
   if (asked != null && hosts.length === 0) assertNotStranded(view, app, after.assignment ?? [])
   // The partners of a stack's release may move too, so `placeStack` checks them when all have their hosts.
-  if (view.pending === undefined) assertBesidePartners(view, app.layer, after.assignment ?? [], partners)
+  if (view.pending === undefined) assertBesidePartners(view, app.layer, placedOn(view, after), partners)
   const isChecked = (member: ListedMember): boolean =>
     isReachable(member) && !isWrittenOff(view.value, member.id) && release?.selects(member.tags) === true
   if (needsAnything(need)) assertFits(view, app, need, hosts.filter(isChecked))
@@ -162,9 +163,10 @@ function changeTo(
     throw atLimit.length > 0 ? layerLimitRefusal(view, app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
   if (replicas === null) return isSame ? {} : { placement }
-  // If the placement is unchanged, a plan moves replicas only if they are pinned or a current host lacks a port or the
-  // memory for the release. The voters make all other moves.
-  const movesNow = wanted.pinned || hosts.some(host => fallsShort(host) && current.includes(host.node))
+  // If the placement is unchanged, a plan moves replicas only if they are pinned, if a current host lacks a port or the
+  // memory for the release, or if other apps decide their hosts. The voters make all other moves.
+  const follows = chosen !== undefined || partners.some(partner => !areTogether(current, partner.hosts))
+  const movesNow = wanted.pinned || follows || hosts.some(host => fallsShort(host) && current.includes(host.node))
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
 
