@@ -17,7 +17,7 @@ export const skip: Duty = {
       look: view =>
         activeRollouts(view).flatMap(({ app, plan }): Finding[] => {
           const { generation, version } = app
-          const nodes = skippable(app, plan).filter(presence(plan, view.now).isGone)
+          const nodes = app.waitsFor ? [] : skippable(app, plan).filter(presence(plan, view.now).isGone)
           const action = { type: 'skip', nodes, generation, now: view.now.wall } as const
           return nodes.length === 0 ? [] : [{ type: 'due', key: `${generation} ${version}`, action }]
         }),

@@ -1,6 +1,6 @@
 import { stateOf } from '../ledger/apps/app.ts'
 import { dependenciesOf, mustRevert, unfinishedDeploys } from '../ledger/apps/stack-state.ts'
-import { waitsOnlyForStarted } from '../ledger/apps/stacks.ts'
+import { isAdded, waitsOnlyForStarted } from '../ledger/apps/stacks.ts'
 import { asAppLedger } from '../ledger/state/read.ts'
 import type { ActionOf, AppLedger, StackDeploy, StackStep } from '../ledger/state/value.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
@@ -13,7 +13,7 @@ import { isVoter } from './voters.ts'
 export const STARTED_WAIT_MS = 30_000
 
 /** Lets the steps of stack deploys begin where that depends on time, and sends them back after a failure. */
-export const stacks: Duty = {
+export const stacksDuty = (startedWaitMs: number): Duty => ({
   name: 'stacks',
   pacing: { takesTurns: true, timeoutMs: 5_000, retryMs: 2_000 },
   applies: view => isVoter(view) && unfinishedDeploys(asAppLedger(view.value)).length > 0,
@@ -32,14 +32,16 @@ export const stacks: Duty = {
               return mayRevertNow(ledger, deploy, step) ? [due(view, generation, 'revert')] : []
             if (!waitsOnlyForStarted(ledger, deploy, step)) return []
             waitingSince.set(generation, before.get(generation) ?? view.now.monotonic)
-            const inMs = waitingSince.get(generation)! + STARTED_WAIT_MS - view.now.monotonic
+            const inMs = waitingSince.get(generation)! + startedWaitMs - view.now.monotonic
             return [inMs > 0 ? { type: 'later', inMs } : due(view, generation, 'begin')]
           }),
         )
       },
     }
   },
-}
+})
+
+export const stacks: Duty = stacksDuty(STARTED_WAIT_MS)
 
 const due = ({ now }: DutyView, generation: number, move: ActionOf<'stack-step'>['move']): Finding => ({
   type: 'due',
@@ -47,9 +49,13 @@ const due = ({ now }: DutyView, generation: number, move: ActionOf<'stack-step'>
   action: { type: 'stack-step', generation, move, now: now.wall },
 })
 
-/** Finished steps go back in the order in which they came, so that each old release finds its dependencies serving. */
+/**
+ * Finished steps go back in the order in which they came, so that each old release finds its dependencies serving. An
+ * app that only has to stop does so at once, since an old release may need its port.
+ */
 function mayRevertNow(ledger: AppLedger, deploy: StackDeploy, step: StackStep): boolean {
   const isGoingBack = (other: StackStep): boolean =>
     mustRevert(other) || (other.isSuperseded !== true && stateOf(ledger, other.app).phase === 'reversing')
-  return mustRevert(step) && (step.state !== 'done' || !dependenciesOf(deploy, step).some(isGoingBack))
+  if (!mustRevert(step)) return false
+  return step.state !== 'done' || isAdded(stateOf(ledger, step.app)) || !dependenciesOf(deploy, step).some(isGoingBack)
 }

@@ -196,10 +196,11 @@ function forward(situation: InRollout, index: number): Move {
   if (hasBit(app.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
   const staysAsIs = reinstall === null || (!reinstall.due && movesOnly(body))
-  if (current === body.image && staysAsIs) return { type: 'already', image: current }
+  const turn = stackGate(app)
+  if (current === body.image && staysAsIs) return turn ? nothing(turn.reason) : { type: 'already', image: current }
   const preDeploy = preDeployGate(app, body)
   const blocked =
-    stackGate(app) ??
+    turn ??
     stageGate(app, body, index, failing) ??
     windowGate(body, now) ??
     consentGate(situation, plan, preDeploy !== undefined && body.previous !== null) ??

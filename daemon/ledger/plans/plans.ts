@@ -1,4 +1,4 @@
-import type { Digest, Plan, Statement } from '../../../protocol/index.ts'
+import { type Digest, LIMITS, type Plan, type Statement } from '../../../protocol/index.ts'
 
 /** The verified plans that this node has seen, by digest. Only each group's newest plans are kept. */
 export interface Plans {
@@ -20,6 +20,16 @@ export interface PlanHooks {
   isNeeded?(plan: Statement<Plan>): boolean
 }
 
+/**
+ * Returns the plans of a list, newest first, that there is no room for. A stack deploy can have more plans than are
+ * usually kept, and they arrive before the ledger refers to them, so it is kept whole.
+ */
+function beyondLimit(list: readonly Statement<Plan>[]): Statement<Plan>[] {
+  const deploys = new Set(list.slice(0, KEPT_PER_GROUP).map(({ body }) => body.stack?.first))
+  const isPart = ({ body: { stack } }: Statement<Plan>): boolean => stack !== undefined && deploys.has(stack.first)
+  return list.slice(KEPT_PER_GROUP).filter((plan, at) => at >= LIMITS.apps || !isPart(plan))
+}
+
 export function createPlans({ onAdded, onEvicted, isNeeded }: PlanHooks = {}): Plans {
   const byId = new Map<Digest, Statement<Plan>>()
   const byGroup = new Map<string, Statement<Plan>[]>()
@@ -29,11 +39,7 @@ export function createPlans({ onAdded, onEvicted, isNeeded }: PlanHooks = {}): P
       if (byId.has(plan.id)) return
       byId.set(plan.id, plan)
       const list = [...(byGroup.get(plan.body.group) ?? []), plan].sort((a, b) => b.body.generation - a.body.generation)
-      // A stack deploy can have more plans than are kept, and they arrive before the ledger refers to them.
-      const deploys = new Set(list.slice(0, KEPT_PER_GROUP).flatMap(({ body }) => body.stack?.first ?? []))
-      const old = list
-        .slice(KEPT_PER_GROUP)
-        .filter(each => !deploys.has(each.body.stack?.first ?? 0) && !isNeeded?.(each))
+      const old = beyondLimit(list).filter(each => !isNeeded?.(each))
       byGroup.set(
         plan.body.group,
         list.filter(each => !old.includes(each)),

@@ -1,5 +1,12 @@
 import { FleetError, type NodeId } from '../../../protocol/index.ts'
-import { type Electorate, type LedgerValue, nextLeaveStep, votersAfterLeave, withGone } from '../../../rollout/index.ts'
+import {
+  changeOfVoters,
+  type Electorate,
+  type LedgerValue,
+  nextLeaveStep,
+  votersAfterLeave,
+  withGone,
+} from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { LedgerContext } from '../context.ts'
 import type { LedgerTable } from '../group-ledgers.ts'
@@ -61,10 +68,10 @@ async function proposeWithoutSelf(
   value: LedgerValue,
   signal: AbortSignal,
 ): Promise<LedgerValue> {
-  const { group, epoch } = value
+  const { group } = value
   const voters = await heirsOf(init, value, signal)
   init.log.info({ group, voters }, `changing the voters of group ${group}, because this host is leaving`)
-  const change = { type: 'reconfigure', voters, of: epoch } as const
+  const change = changeOfVoters(value, voters)
   const outcome = await init.groups.propose(group, change, timeLimit(CHANGE_TIMEOUT_MS, signal))
   return outcome.type === 'no-quorum' ? value : outcome.value
 }

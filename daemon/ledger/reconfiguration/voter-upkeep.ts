@@ -1,5 +1,12 @@
 import { type KeptVote, type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import { type Electorate, type LedgerValue, nextLeaveStep, nextVoters, withGone } from '../../../rollout/index.ts'
+import {
+  changeOfVoters,
+  type Electorate,
+  type LedgerValue,
+  nextLeaveStep,
+  nextVoters,
+  withGone,
+} from '../../../rollout/index.ts'
 import { everySeconds } from '../../base/every.ts'
 import { yieldIfBusy } from '../../base/round-budget.ts'
 import { timeLimit } from '../../base/time-limit.ts'
@@ -248,6 +255,6 @@ async function change(
     { group, voters, instead },
     `changing the ledger of group ${group} to have ${voters.length} voters${without}`,
   )
-  const outcome = await groups.propose(group, { type: 'reconfigure', voters, of: epoch }, timeLimit(CHANGE_TIMEOUT_MS))
+  const outcome = await groups.propose(group, changeOfVoters(value, voters), timeLimit(CHANGE_TIMEOUT_MS))
   if (outcome.type === 'committed') await groups.of(group).quorum.install(outcome.value, signal)
 }

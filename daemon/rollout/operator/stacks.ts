@@ -12,7 +12,6 @@ import {
   apply,
   appState,
   asAppLedger,
-  awaitedApps,
   isRefusal,
   type LedgerValue,
   newestRollout,
@@ -92,7 +91,7 @@ function viewOf(value: LedgerValue, { name, first, phase, steps }: StackDeploy):
   const views = steps.map(({ app, state }, position): StepView => {
     const generation = first + position
     const current = appState(value, app)
-    const waitsFor = awaitedApps(asAppLedger(value), generation)
+    const waitsFor = state === 'waiting' ? current.waitsFor : undefined
     return {
       app,
       generation,

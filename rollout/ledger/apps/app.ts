@@ -3,7 +3,7 @@ import type { Millis } from '../../../protocol/index.ts'
 import { emptyBits } from '../state/bits.ts'
 import type { App, AppLedger, AppState, Permit, Reason } from '../state/state.ts'
 import { disrupts } from './budget.ts'
-import { awaitedApps } from './stack-state.ts'
+import { awaitedApps, stepOf } from './stack-state.ts'
 
 export const operatorReason = (detail: string): Reason => ({ code: 'operator', detail })
 
@@ -58,8 +58,10 @@ export function stateOf(ledger: AppLedger, layer: string): AppState {
     .map(permit => seenBy(layer, permit))
   const isRemoved = listed === undefined && removed.length > 0 && removed.includes(fingerprintOf(layer))
   const state = { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
-  const waitsFor = ledger.stacks && awaitedApps(ledger, app.generation)
-  return waitsFor === undefined ? state : { ...state, waitsFor }
+  const step = ledger.stacks && stepOf(ledger, app.generation)?.step.state
+  if (step === undefined) return state
+  const waitsFor = awaitedApps(ledger, app.generation)
+  return { ...state, step, ...(waitsFor && { waitsFor }) }
 }
 
 /** Writes an app's state and denied images back to the ledger. Changes to permits and write-offs are not copied. */
@@ -71,6 +73,7 @@ export function withState(ledger: AppLedger, state: AppState): AppLedger {
     fenced: _f,
     isRemoved: _r,
     hasOwnBudget: _b,
+    step: _s,
     waitsFor: _w,
     denied,
     overflow,

@@ -12,6 +12,7 @@ import { isWrittenOff, withWrittenOff } from '../rules/exclusions.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../rules/replay.ts'
 import { isOver } from '../rules/stages.ts'
+import { describeWait } from '../state/reasons.ts'
 import { coversHost } from '../state/state.ts'
 import {
   type ActionOf,
@@ -43,8 +44,7 @@ import {
 } from './progress.ts'
 import { encodedBytes } from './size.ts'
 import { isSoakStalled } from './soak.ts'
-import { stepOf } from './stack-state.ts'
-import { moveStep, reverted, settleStacks, startStack } from './stacks.ts'
+import { moveStep, settleStacks, startStack, undoStep } from './stacks.ts'
 import { stalled } from './stall.ts'
 import { APPS_BYTES, start } from './start.ts'
 
@@ -81,6 +81,11 @@ const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
  * undeploying frees space.
  */
 const MAX_BYTES_TO_UNDEPLOY = MAX_BYTES_TO_GRANT - 2 * 1024
+/**
+ * The room that each further step of a stack deploy needs to finish: for its target, its placement and the run of its
+ * pre-deploy command. Without it, a deploy could fill the ledger and then get no more permits.
+ */
+const STEP_BYTES = 640
 
 export function applyToApps(ledger: AppLedger, action: FormatAction, plans: PlanLookup): AppLedger | Refusal {
   if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
@@ -141,9 +146,7 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
     )
   switch (action.type) {
     case 'start':
-      return action.plan.body.stack === undefined
-        ? start(ledger, action)
-        : refuse('conflict', `plan ${action.plan.body.generation} can start only with the rest of its stack deploy`)
+      return start(ledger, action)
     case 'start-stack':
       return startStack(ledger, action)
     case 'assign':
@@ -194,16 +197,17 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
         return refuse('stale', `generation ${generationOf(ledger, action)} is not the newest rollout of any app`)
       if (action.type === 'stack-step') return moveStep(ledger, action, rollout.plan!)
       const app = stateOf(ledger, rollout.layer)
-      const isInStack = stepOf(ledger, app.generation) !== undefined
-      const result =
-        refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!, isInStack)
+      const result = refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!)
       return isRefusal(result) ? result : withState(ledger, withOrderUsed(result, action))
     }
   }
 }
 
-function step(before: AppState, action: RolloutAction, plan: Plan, isInStack: boolean): AppState | Refusal {
+function step(before: AppState, action: RolloutAction, plan: Plan): AppState | Refusal {
   const app = { ...before, progressAt: action.now }
+  // These need no permit, but could finish a step of a stack deploy before its turn.
+  if (app.waitsFor !== undefined && (action.type === 'already' || action.type === 'skip'))
+    return refuse('turn', describeWait(app.waitsFor))
   switch (action.type) {
     case 'already':
       return recordAlreadyUpdated(unstalled(app, plan), plan, action)
@@ -227,10 +231,7 @@ function step(before: AppState, action: RolloutAction, plan: Plan, isInStack: bo
     case 'abort':
       return abort(app, operatorReason(action.reason))
     case 'undo':
-      // An app that a stack deploy adds has no image to go back to, but the deploy as a whole can be undone.
-      return isInStack && plan.previous === null && !app.stopped
-        ? reverted(app, plan, { code: 'stack-failed', detail: '' })
-        : undo(app, plan, operatorReason(action.reason))
+      return undoStep(app, plan) ?? undo(app, plan, operatorReason(action.reason))
     default:
       return action satisfies never
   }
@@ -274,7 +275,7 @@ function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefin
       ? MAX_BYTES_TO_GRANT
       : plans.length > 0 && plans.every(({ body }) => isUndeployment(body.version))
         ? MAX_BYTES_TO_UNDEPLOY
-        : MAX_BYTES_TO_START
+        : MAX_BYTES_TO_START - STEP_BYTES * Math.max(0, plans.length - 1)
   const bytes = encodedBytes(after)
   if (bytes <= limit) return undefined
   return refuse(

@@ -134,6 +134,7 @@ function forApp(state: AppState, request: Request, plan: Plan | undefined): Gran
 function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal {
   const { generation, phase } = settled(app)
   if (phase === 'paused') return refuse('phase', 'the rollout is paused')
+  if (app.waitsFor !== undefined) return refuse('turn', describeWait(app.waitsFor))
   return isForward(phase) && failing !== true
     ? refuse('turn', `waiting for rollout generation ${generation} to finish (phase: ${phase})`)
     : 'renew'

@@ -52,8 +52,10 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
   // Fail the rollout if no host succeeded. Marking the rollout done would stop the app on its old hosts, or let hosts
-  // update later without preDeploy having run.
-  const needsHost = (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan)
+  // update later without preDeploy having run, or let a stack deploy go on without the app or out of order.
+  const isNeededByStack = app.step === 'waiting' || (app.step !== undefined && !isUndeployment(plan.version))
+  const needsHost =
+    (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan) || isNeededByStack
   if (needsHost && countSettled(app).ok === 0) {
     return giveUpWithoutPause({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
   }

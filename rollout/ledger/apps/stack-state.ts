@@ -22,12 +22,16 @@ export const dependenciesOf = ({ steps }: StackDeploy, { after }: StackStep): St
 /** Returns the apps that hold a rollout back, or undefined if it may go forward. */
 export function awaitedApps(ledger: WithStacks, generation: number): string[] | undefined {
   const found = stepOf(ledger, generation)
-  if (found?.step.state !== 'waiting') return undefined
+  if (found === undefined) return undefined
   const { deploy, step } = found
-  const awaited = deploy.phase === 'deploying' ? dependenciesOf(deploy, step) : deploy.steps
-  return awaited
-    .filter(({ state }) => (deploy.phase === 'deploying' ? state !== 'done' : state === 'failed'))
-    .map(({ app }) => app)
+  const isHeld =
+    step.state === 'waiting' || (deploy.phase === 'reverting' && step.state === 'running' && mustRevert(step))
+  if (!isHeld) return undefined
+  const awaited =
+    deploy.phase === 'deploying'
+      ? dependenciesOf(deploy, step).filter(({ state }) => state !== 'done')
+      : deploy.steps.filter(({ state }) => state === 'failed')
+  return awaited.map(({ app }) => app)
 }
 
 /** Whether a step of a failed deploy has yet to be sent back. One that has not begun is cancelled even if it has data. */

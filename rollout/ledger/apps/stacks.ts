@@ -7,6 +7,7 @@ import {
   type Plan,
   STACKS_FEATURE,
   type Statement,
+  UNDEPLOY_VERSIONS,
 } from '../../../protocol/index.ts'
 import { isRefusal, refuse } from '../rules/refusal.ts'
 import { activePhase, isForward, isOver } from '../rules/stages.ts'
@@ -17,7 +18,9 @@ import { dependenciesOf, isUnfinished, mustRevert, stepOf, unfinishedDeploys } f
 import { start } from './start.ts'
 
 /** How many finished deploys stay listed, for clients that still follow them. */
-export const KEPT_DEPLOYS = 4
+export const KEPT_DEPLOYS = 16
+/** How many steps those may have together. The one that finished last stays in any case. */
+const KEPT_STEPS = 128
 
 export function startStack(before: AppLedger, { plans, now }: ActionOf<'start-stack'>): AppLedger | Refusal {
   const problem = problemOf(plans)
@@ -27,26 +30,29 @@ export function startStack(before: AppLedger, { plans, now }: ActionOf<'start-st
   const earlier = stacks.find(deploy => deploy.name === name && isUnfinished(deploy))
   if (earlier !== undefined && earlier.first !== first)
     return refuse('conflict', `an earlier deploy of stack ${name} is still ${earlier.phase}; wait for it to end`)
-  let ledger = before
+  const deploy: StackDeploy = { name, first, phase: 'deploying', steps: plans.map(({ body }) => stepFor(body)) }
+  let ledger: AppLedger = { ...before, stacks: [...stacks.filter(other => other.name !== name), deploy] }
   for (const plan of plans) {
     const started = start(ledger, { type: 'start', plan, now })
     if (isRefusal(started)) return started
     ledger = started
   }
-  const finished = stacks.filter(deploy => !isUnfinished(deploy) && deploy.name !== name).slice(-KEPT_DEPLOYS)
-  const deploy: StackDeploy = { name, first, phase: 'deploying', steps: plans.map(({ body }) => stepFor(body)) }
-  return { ...ledger, stacks: [...finished, ...unfinishedDeploys(before), deploy] }
+  return ledger
 }
+
+/** Identifies who signed a plan and when, so that nobody can put a plan of their own into another's deploy. */
+const signingOf = ({ clock, signers }: Statement<Plan>): string => `${clock} ${signers.toSorted()}`
 
 function problemOf(plans: readonly Statement<Plan>[]): string | undefined {
   const [head] = plans
   const whole = head?.body.stack
   if (whole === undefined || plans.length !== whole.plans) return 'some are missing'
   let dependencies = 0
-  for (const [position, { body, clock }] of plans.entries()) {
+  for (const [position, plan] of plans.entries()) {
+    const { body } = plan
     const { stack, generation, coordination } = body
     const isPart = stack?.name === whole.name && stack.first === whole.first && stack.plans === whole.plans
-    if (!isPart || clock !== head!.clock || generation !== whole.first + position)
+    if (!isPart || signingOf(plan) !== signingOf(head!) || generation !== whole.first + position)
       return `plan ${generation} was not signed as part of it`
     if (coordination === 'local') return `plan ${generation} uses local coordination`
     if (!body.layer.startsWith(`${whole.name}-`)) return `${body.layer} is not an app of stack ${whole.name}`
@@ -57,8 +63,10 @@ function problemOf(plans: readonly Statement<Plan>[]): string | undefined {
   return dependencies > MAX_STACK_DEPENDENCIES ? `they have over ${MAX_STACK_DEPENDENCIES} dependencies` : undefined
 }
 
-function stepFor({ layer, stack, reversible, image, previous }: Plan): StackStep {
-  const keep = stack!.keep === true || !reversible || image === previous
+function stepFor({ layer, stack, reversible, image, previous, version }: Plan): StackStep {
+  // After a purge, the earlier release would start on empty data (D1).
+  const isPurge = version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`)
+  const keep = stack!.keep === true || !reversible || image === previous || isPurge
   return { app: layer, state: 'waiting', after: stack!.after, ...(keep && { keep }) }
 }
 
@@ -66,7 +74,9 @@ function stepFor({ layer, stack, reversible, image, previous }: Plan): StackStep
 export function settleStacks(before: AppLedger, now: Millis): AppLedger {
   if (unfinishedDeploys(before).length === 0) return before
   const apps = new Map(before.apps.map(app => [app.layer, app]))
-  const stacks = before.stacks!.map(deploy => (isUnfinished(deploy) ? settled(deploy, apps) : deploy))
+  const updated = unfinishedDeploys(before).map(deploy => settled(deploy, apps))
+  const finished = [...before.stacks!, ...updated].filter(deploy => !isUnfinished(deploy))
+  const stacks = [...newestOf(finished), ...updated.filter(isUnfinished)]
   const hasOpened = ({ generation }: App): boolean =>
     stepOf(before, generation)?.step.state === 'waiting' && stepOf({ stacks }, generation)?.step.state === 'running'
   // A voter that does not know stacks would grant permits out of order, so it must refuse the ledger meanwhile.
@@ -83,6 +93,14 @@ export function settleStacks(before: AppLedger, now: Millis): AppLedger {
   }
 }
 
+/** Returns the finished deploys that stay listed, without the order of their steps. */
+function newestOf(finished: readonly StackDeploy[]): StackDeploy[] {
+  const kept = finished.slice(-KEPT_DEPLOYS)
+  while (kept.length > 1 && kept.flatMap(({ steps }) => steps).length > KEPT_STEPS) kept.shift()
+  const after = { healthy: [], started: [] }
+  return kept.map(deploy => ({ ...deploy, steps: deploy.steps.map(step => ({ ...step, after })) }))
+}
+
 function settled(before: StackDeploy, apps: ReadonlyMap<string, App>): StackDeploy {
   const steps = before.steps.map((step, position) => {
     const app = apps.get(step.app)
@@ -91,8 +109,9 @@ function settled(before: StackDeploy, apps: ReadonlyMap<string, App>): StackDepl
   const deploy = { ...before, steps }
   if (steps.every(({ state }) => state === 'done')) return { ...deploy, phase: 'done' }
   if (steps.some(({ state }) => state === 'failed')) {
+    const isMoving = (app: App): boolean => !isOver(app.phase) && !isPausedByFailure(app)
     const isBusy = (step: StackStep): boolean =>
-      mustRevert(step) || (step.isSuperseded !== true && !isOver(apps.get(step.app)!.phase))
+      mustRevert(step) || (step.isSuperseded !== true && isMoving(apps.get(step.app)!))
     return { ...deploy, phase: steps.some(isBusy) ? 'reverting' : 'failed' }
   }
   const mayBegin = (step: StackStep): boolean =>
@@ -107,9 +126,12 @@ function observed(step: StackStep, app: App): StackStep {
     return { ...step, state: app.phase === 'rolled-back' || app.stopped ? 'reverted' : 'failed' }
   }
   if (app.phase === 'done') return { ...step, state: 'done' }
-  const cannotGoOn = app.phase === 'paused' && app.reason.code !== 'operator' && app.reason.code !== 'stalled'
-  return isForward(activePhase(app)) && !cannotGoOn ? step : { ...step, state: 'failed' }
+  return isForward(activePhase(app)) && !isPausedByFailure(app) ? step : { ...step, state: 'failed' }
 }
+
+/** Whether a rollout has failed and cannot go back. It then waits for an operator, but its stack deploy does not. */
+const isPausedByFailure = ({ phase, reason }: App): boolean =>
+  phase === 'paused' && reason.code !== 'operator' && reason.code !== 'stalled'
 
 /** Applies a voter's decision about one step. */
 export function moveStep(ledger: AppLedger, action: ActionOf<'stack-step'>, plan: Plan): AppLedger | Refusal {
@@ -146,15 +168,36 @@ export function waitsOnlyForStarted(ledger: AppLedger, { phase, steps }: StackDe
   return phase === 'deploying' && step.state === 'waiting' && healthy.every(isDone) && started.every(hasStarted)
 }
 
-/** Sends a rollout back, whether or not it is done. An app that the deploy added is stopped. */
-export function reverted(app: AppState, plan: Plan, reason: Reason): AppState {
-  const ended = { ...app, resumeTo: null, reason }
-  const unplaced = { placement: null, assignment: null }
-  if (plan.previous === null) return { ...ended, ...unplaced, phase: 'aborted', stopped: true, target: null }
-  const { placement, assignment, phase, history } = app
-  const wasUndeployed = history.some(past => past.image === plan.previous && isUndeployment(past.version))
-  const placed = isUndeployment(plan.version)
-    ? { ...app.undeployedFrom, undeployedFrom: null }
-    : phase === 'done' && wasUndeployed && { ...unplaced, undeployedFrom: { placement, assignment } }
-  return advance(withoutWrittenOff({ ...ended, ...placed, phase: 'reversing' }, plan), plan)
+/** Applies an operator's undo to a step that is new or has not begun, which needs no image to go back to. */
+export function undoStep(app: AppState, plan: Plan): AppState | Refusal | undefined {
+  if (app.stopped)
+    return app.reason.code === 'stack-failed'
+      ? refuse('unchanged', `generation ${app.generation} was undone already`)
+      : undefined
+  const needsNoImage = app.step === 'waiting' || (app.step !== undefined && plan.previous === null)
+  return needsNoImage ? reverted(app, plan, { code: 'stack-failed', detail: '' }) : undefined
 }
+
+/** Sends a rollout back, whether or not it is done. An app that the deploy added is stopped. */
+function reverted(app: AppState, plan: Plan, reason: Reason): AppState {
+  const ended = { ...app, resumeTo: null, reason }
+  if (plan.previous === null) return { ...ended, ...UNPLACED, phase: 'aborted', stopped: true, target: null }
+  // The target stays as it is. A rollback would lift its hold, and move hosts that have the image from an aborted rollout.
+  if (app.step === 'waiting') return { ...ended, phase: 'rolled-back' }
+  return advance(withoutWrittenOff({ ...ended, ...placementBefore(app, plan), phase: 'reversing' }, plan), plan)
+}
+
+const UNPLACED = { placement: null, assignment: null }
+
+/** Takes back what a finished undeploy, or the deploy after one, did to the placement. Other changes of it stay. */
+function placementBefore(app: App, plan: Plan): Partial<App> {
+  const { phase, placement, assignment, undeployedFrom } = app
+  if (phase !== 'done' || isAdded(app) === isUndeployment(plan.version)) return {}
+  return isAdded(app)
+    ? { ...UNPLACED, undeployedFrom: { placement, assignment } }
+    : { ...undeployedFrom, undeployedFrom: null }
+}
+
+/** Whether an app had no release before its newest rollout, because it was new or undeployed. */
+export const isAdded = ({ before, history }: App): boolean =>
+  before === null || history.some(past => past.image === before.image && isUndeployment(past.version))

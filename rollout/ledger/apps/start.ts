@@ -9,6 +9,7 @@ import { budgetAfter } from './budget.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { withoutOldRuns } from './jobs.ts'
 import { advance, withoutWrittenOff } from './progress.ts'
+import { unfinishedDeploys } from './stack-state.ts'
 import { settled, termsOf } from './target.ts'
 
 /**
@@ -106,8 +107,10 @@ function compacted(before: AppLedger, layer: string): AppLedger {
 /** Drops the oldest undeployed apps beyond the `kept` limits, and more if needed to make room for `layer`. */
 function withoutUndeployed(ledger: AppLedger, layer: string, kept: typeof KEPT_UNDEPLOYED): AppLedger {
   const others = ledger.apps.filter(app => app.layer !== layer)
+  // A stack deploy may be about to deploy such an app again, or may have to bring it back.
+  const inDeploys = new Set(unfinishedDeploys(ledger).flatMap(({ steps }) => steps.map(({ app }) => app)))
   const gone = others
-    .filter(app => isGone(app) && !ledger.permits.some(permit => permit.app === app.layer))
+    .filter(app => isGone(app) && !inDeploys.has(app.layer) && !ledger.permits.some(permit => permit.app === app.layer))
     .sort((a, b) => b.generation - a.generation)
   const pinned = gone.filter(
     ({ undeployedFrom: from }) => from?.assignment != null && from.placement?.failover === null,

@@ -21,6 +21,7 @@ import {
   holder,
   placed,
   planSummaries,
+  requires,
   schedule,
   valueSchema,
   voters,
@@ -171,7 +172,7 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('write-off'), node, ...reason, ...signed }),
   z.object({ type: z.literal('readmit'), node, ...reason, ...signed }),
   z.object({ type: z.literal('reclaim'), node, tokens: z.array(count).max(LIMITS.roster), now: time }),
-  z.object({ type: z.literal('reconfigure'), voters, of: count.optional() }),
+  z.object({ type: z.literal('reconfigure'), voters, of: count.optional(), features: requires }),
   z.object({ type: z.literal('close-epoch'), of: count }),
 ])
 

@@ -6,12 +6,13 @@ import {
   type NodeId,
   type Plan,
   type Policy,
+  planGrants,
   type Statement,
 } from '../../../protocol/index.ts'
 import { isOver } from '../rules/stages.ts'
 import { phaseOfPlan } from '../state/read.ts'
 import type { LedgerValue, PlanLookup } from '../state/value.ts'
-import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
+import { foreignStack, overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a correctly signed plan may not start. */
 export interface PlanRejection {
@@ -81,6 +82,7 @@ function overGrant(
   const ids = members.map(({ id }) => id)
   const what =
     overDeployerLimits(plan.body) ??
+    foreignStack(plan.body, planGrants(policy, plan)) ??
     (isCurrent === true && value !== undefined ? unlikeDraft(plan.body, value, ids, plans) : undefined)
   if (what === undefined) return undefined
   return {

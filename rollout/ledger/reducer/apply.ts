@@ -1,9 +1,16 @@
-import { type Digest, ERA, type Plan, type Statement, unknownFeatures } from '../../../protocol/index.ts'
+import { type Digest, ERA, type NodeId, type Plan, type Statement, unknownFeatures } from '../../../protocol/index.ts'
 import { capabilitiesOfLedger, formatOf } from '../formats.ts'
 import { isWrittenOff } from '../rules/exclusions.ts'
 import { readmit, refuseIfSuperseded } from '../rules/readmit.ts'
 import { refuse } from '../rules/refusal.ts'
-import { type LedgerAction, type LedgerValue, type PlanLookup, plansStartedBy, type Refusal } from '../state/value.ts'
+import {
+  type ActionOf,
+  type LedgerAction,
+  type LedgerValue,
+  type PlanLookup,
+  plansStartedBy,
+  type Refusal,
+} from '../state/value.ts'
 
 /**
  * The ledger's reducer, a pure and total function. A proposer runs it to compute the next value, and every voter runs
@@ -63,6 +70,17 @@ export function withRules(
   return convert !== undefined && plansStartedBy(action).every(mayConvert) ? { ...rest, convert } : rest
 }
 
+/** Returns the action that hands the ledger to voters that were chosen by this value. */
+export const changeOfVoters = (
+  { epoch, requires }: LedgerValue,
+  voters: readonly NodeId[],
+): ActionOf<'reconfigure'> => ({
+  type: 'reconfigure',
+  voters,
+  of: epoch,
+  ...(requires && { features: requires }),
+})
+
 function refuseInAnyFormat(value: LedgerValue, action: LedgerAction): Refusal | undefined {
   if (value.successors !== null)
     return refuse('closed', `the ledger is moving to a new epoch, and epoch ${value.epoch} accepts no more writes`)
@@ -70,18 +88,27 @@ function refuseInAnyFormat(value: LedgerValue, action: LedgerAction): Refusal | 
   const unknown = unknownFeatures(value.requires ?? [])
   if (unknown.length > 0)
     return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
+  if (action.type === 'start' && action.plan.body.stack !== undefined)
+    return refuse('conflict', `plan ${action.plan.body.generation} can start only with the rest of its stack deploy`)
   return action.type === 'write-off' ? refuseIfSuperseded(value, action) : undefined
 }
 
 function reconfigure(
   value: LedgerValue,
-  { voters, of }: Extract<LedgerAction, { type: 'reconfigure' }>,
+  { voters, of, features = [] }: Extract<LedgerAction, { type: 'reconfigure' }>,
 ): LedgerValue | Refusal {
   // Refuse a list of voters that was chosen in an earlier epoch: one of them may have left the fleet since.
   if (of !== undefined && of !== value.epoch)
     return refuse(
       'stale',
       `the voter change is out of date: it was requested in epoch ${of}, but the ledger is in epoch ${value.epoch}`,
+    )
+  // Voters that lack a required feature could never change the ledger again.
+  const unchecked = (value.requires ?? []).filter(name => !features.includes(name))
+  if (unchecked.length > 0)
+    return refuse(
+      'stale',
+      `the voter change is out of date: it was requested before the ledger required ${unchecked.join(', ')}`,
     )
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger must have 1, 3, 5 or 7 voters, not ${voters.length}`)

@@ -141,7 +141,10 @@ export interface Progress {
 /** A rollout's progress, plus the permits, denied images and written-off nodes that affect it. */
 export type RolloutState = Progress & Pick<Register, 'permits' | 'denied' | 'fenced' | 'overflow'>
 
-/** Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. With `stack-failed` it names the app that failed. */
+/**
+ * Why a rollout is in its phase. `detail` is free text from an operator or a host, for display only. With
+ * `stack-failed` it names the app that failed.
+ */
 export interface Reason {
   readonly code:
     | 'operator'
@@ -357,7 +360,9 @@ export interface AppLedger extends Register {
  */
 export interface AppState extends App, RolloutState, Pick<Register, 'group' | 'version'> {
   readonly isRemoved: boolean
-  /** Set while the rollout may not go forward, because its stack deploy waits for these apps. */
+  /** Set while the rollout is a step of an unfinished stack deploy. */
+  readonly step?: StepState | undefined
+  /** Set while the rollout may not go forward, because these apps of its stack deploy are not ready or have failed. */
   readonly waitsFor?: readonly string[] | undefined
   /**
    * Whether the app has its own budget. In a single-rollout ledger, all layers share the newest plan's budget.

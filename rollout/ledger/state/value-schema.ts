@@ -78,6 +78,8 @@ const readmitted = z
   .max(MAX_READMITTED)
   .optional()
 
+export const requires = z.array(z.string().max(32)).max(32).optional()
+
 const register = {
   group: label,
   version: count,
@@ -92,7 +94,7 @@ const register = {
   fenced: z.array(node).max(MAX_LISTED.fenced),
   overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),
   readmitted,
-  requires: z.array(z.string().max(32)).max(32).optional(),
+  requires,
   progressAt: time,
 }
 

@@ -222,8 +222,16 @@ export type LedgerAction =
   | ({ readonly type: 'undo' } & OperatorCommand)
   | ({ readonly type: 'write-off' } & NodeCommand)
   | ({ readonly type: 'readmit' } & NodeCommand)
-  /** Closes this epoch and names the next voters. `of` is the epoch in which they were chosen, and must be current. */
-  | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
+  /**
+   * Closes this epoch and names the next voters. `of` is the epoch in which they were chosen, and must be current.
+   * `features` are those that they were chosen to have, and must include all that the value `requires`.
+   */
+  | {
+      readonly type: 'reconfigure'
+      readonly voters: readonly NodeId[]
+      readonly of?: number | undefined
+      readonly features?: readonly string[] | undefined
+    }
   /** Closes epoch `of` without changing the voters, so that a delayed `reconfigure` from that epoch cannot commit. */
   | { readonly type: 'close-epoch'; readonly of: number }
 

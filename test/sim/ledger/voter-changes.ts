@@ -1,6 +1,7 @@
 import { REQUEST_TIMEOUT_MS } from '../../../daemon/ledger/reconfiguration/voter-offers.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import {
+  changeOfVoters,
   chooseWithoutSilent,
   type Electorate,
   type LedgerValue,
@@ -119,7 +120,7 @@ function changeVoters(
         // Sometimes pause at the worst moment: members that agreed to vote may leave before the proposal is sent.
         if (happens(world, 'pause-after-offers', 12))
           pauseFor(world, host, 6_000 + world.random.int(14_000), 'pause-after-offers')
-        world.at(host, 0, () => propose(world, host, { type: 'reconfigure', voters, of: value.epoch }, done, false))
+        world.at(host, 0, () => propose(world, host, changeOfVoters(value, voters), done, false))
       },
     )
   }

@@ -84,3 +84,13 @@ test("rejects a plan if and only if maxUnavailable exceeds the policy's budget",
   expect(budgetOf(policy(), 'web', 6)).toBeUndefined()
   expect(budgetOf(policy(), 'db', 6)).toBe(1)
 })
+
+test("a key for one stack may not give its deploy another stack's name", () => {
+  const grant = { key: FLEET.operator.publicKey, stack: 'shop-eu', groups: ['web'], secrets: [], except: [], hosts: [] }
+  const withKey = { ...policy(), operators: [], stackDeployers: [grant] } as unknown as Policy
+  const verdicts = ['shop-eu', 'shop'].map(name => {
+    const stack = { name, first: 1, plans: 1, after: { healthy: [], started: [] } }
+    return validatePlan(plan({ layer: 'shop-eu-web', stack }), { now: NOW, policy: withKey, members, value: undefined })
+  })
+  expect(verdicts).toMatchObject([undefined, { refused: 'not-granted' }])
+})
