@@ -25,7 +25,8 @@ export function startChurn(world: World, until: number): void {
     })
   }
   startPlan(world)
-  repeat(700, () => (random.int(10) === 0 ? say(world, 'undo') : startPlan(world)))
+  // An undo fails a whole stack deploy, so it is rarer there.
+  repeat(700, () => (random.int(schedule.stacks ? 30 : 10) === 0 ? say(world, 'undo') : startPlan(world)))
   if (schedule.apps.some(({ isRelease }) => isRelease)) repeat(6_000, () => retag(world, random.pick(world.all)!))
   if (schedule.data) repeat(2_000, () => retag(world, random.pick(world.all)!))
   if (schedule.data) repeat(4_000, () => changeGroup(world, random.pick(members(world))!))

@@ -84,6 +84,7 @@ function perform(world: World, host: Host, effect: DutyEffect): void {
       return submit(world, host, effect)
     case 'report':
       world.tally[REPORTED[effect.action.type]] += 1
+      if (effect.action.type === 'stack-step' && effect.action.move === 'begin') world.tally['stack-step-early'] += 1
       if (effect.action.type === 'stall' && rolloutsOf(duties.value!).some(({ resumeTo }) => resumeTo === 'soaking'))
         world.tally['soak-stalled'] += 1
       return

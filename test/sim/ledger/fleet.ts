@@ -36,8 +36,9 @@ export const OPERATORS = [key(9), key(10)] as const
 const STRANGER = key(11)
 export const V1 = sha256(Buffer.from('v1'))
 export const V2 = sha256(Buffer.from('v2'))
+export const STACK_APPS = ['shop-db', 'shop-api', 'shop-web', 'shop-worker']
 const IMAGES = new Map(
-  ['app', 'base', 'api', 'db'].map(layer => [
+  ['app', 'base', 'api', 'db', ...STACK_APPS].map(layer => [
     layer,
     [1, 2, 3, 4].map(version => sha256(Buffer.from(`${layer === 'app' ? '' : layer}v${version}`))),
   ]),
@@ -68,7 +69,7 @@ export const AUTHORITY = authorityFrom([policy.bytes])
 
 /** The plan fields that vary between schedules. */
 export interface Shape
-  extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy' | 'allowDataLoss'>,
+  extends Pick<Plan, 'placement' | 'assignment' | 'onFailure' | 'preDeploy' | 'allowDataLoss' | 'stack'>,
     Partial<Pick<Plan, 'waves' | 'soak' | 'analysis' | 'progressDeadline'>> {
   readonly hosts: number
   readonly k: number

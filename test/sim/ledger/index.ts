@@ -18,6 +18,7 @@ import { loseMajority } from './recovery.ts'
 import { attack } from './rogue.ts'
 import {
   drawSchedule,
+  hasCommands,
   type RarePause,
   withAbsences,
   withChurn,
@@ -25,6 +26,7 @@ import {
   withMemory,
   withPorts,
   withRogue,
+  withStacks,
   withStages,
   withSystem,
 } from './schedule.ts'
@@ -60,6 +62,8 @@ export interface Options {
   readonly data?: boolean
   /** Makes two apps compete for host ports. Implies churn. */
   readonly ports?: boolean
+  /** Deploys the apps as a stack, with pre-deploy commands. Implies churn. */
+  readonly stacks?: boolean
   readonly broken?: Broken
   /** `harshReleases` and `always` each force a race condition that a short run would rarely hit. See `Schedule`. */
   readonly harshReleases?: boolean
@@ -93,7 +97,8 @@ export function runSchedule(
     jobs = false,
     data = false,
     ports = false,
-    churn = data || ports || (!rogue && seed % 4 !== 0),
+    stacks = false,
+    churn = data || ports || stacks || (!rogue && seed % 4 !== 0),
   }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
@@ -107,7 +112,8 @@ export function runSchedule(
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
   const staged = withStages(schedule, seededRandom(seed + 2 ** 29))
-  const world = createWorld(data ? withData(staged) : ports ? withPorts(staged) : staged, random, broken)
+  const chosen = data ? withData(staged) : ports ? withPorts(staged) : staged
+  const world = createWorld(stacks ? withStacks(chosen, seededRandom(seed + 2 ** 28)) : chosen, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()
@@ -126,7 +132,7 @@ export function runSchedule(
   else submitPlans(world)
   orders(world)
   writeOffs(world)
-  if (jobs) allowForPreDeploys(world)
+  if (jobs || stacks) allowForPreDeploys(world)
   if (rogue) attack(world)
   if (rogue) loseFiles(world)
   for (let bad = random.int(4) - 1; bad > 0; bad--) agenda.add(world.now + random.int(14_000), () => intrude(world))
@@ -208,7 +214,7 @@ function hasEnded(world: World): boolean {
   const { faulty, watch, all, now, schedule, plan } = world
   const value = watch.newest()
   if (faulty || value.permits.length > 0 || rolloutsOf(value).some(isActive)) return false
-  if (schedule.jobs && world.checks.jobs.unsettled() !== undefined) return false
+  if (hasCommands(schedule) && world.checks.jobs.unsettled() !== undefined) return false
   if (schedule.churn !== undefined) return isAtRest(world) && world.checks.unsettled() === undefined
   if (!all.every(host => host.gone || (host.alive && host.pausedUntil <= now))) return false
   for (const app of rolloutsIn(value, plan)) {

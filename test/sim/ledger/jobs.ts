@@ -12,6 +12,7 @@ import {
 } from '../../../rollout/index.ts'
 import { appOf } from './checks/read.ts'
 import { propose } from './proposals.ts'
+import { hasCommands } from './schedule.ts'
 import type { Host, Layer, Task, World } from './types.ts'
 
 // Runs a layer's real job scheduler as daemon/rollout/jobs does. Commands survive a daemon crash, but not host loss.
@@ -23,7 +24,7 @@ const TURN_MS = 30
 const CHECK_MS = 1_000
 
 export function bootJobs(world: World, host: Host, layer: Layer): void {
-  if (!world.schedule.jobs) return
+  if (!hasCommands(world.schedule)) return
   // Sometimes drop the records of job runs, as if the disk had been restored from a snapshot.
   if (world.faulty && layer.tasks.length > 0 && world.random.int(4) === 0) {
     world.tally['job-record-lost'] += 1
@@ -40,14 +41,14 @@ export function bootJobs(world: World, host: Host, layer: Layer): void {
 
 /** Passes the host's current ledger view and layer state to the job scheduler. */
 export function observeJobs(world: World, host: Host, layer: Layer): void {
-  if (!world.schedule.jobs || host.heard === undefined) return
+  if (!hasCommands(world.schedule) || host.heard === undefined) return
   const app = appState(host.heard, layer.name, world.plan)
   const { awaitsPreDeploy: generation, wanted, token } = layer.machine.view()
   const isWanted = world.faulty && isPlaced(app, host.node, host.member.view.labels)
   const state: JobHost = {
     image: layer.current,
     isInService: isWanted && token === null && !host.drained,
-    jobs: world.faulty ? JOBS : {},
+    jobs: world.faulty && world.schedule.jobs ? JOBS : {},
     preDeploy:
       generation === undefined ? undefined : { generation, image: wanted!, timeout: TIMEOUT_MS, ...layer.position },
     delayOf: () => TURN_MS * world.all.indexOf(host),
@@ -94,6 +95,7 @@ function start(world: World, host: Host, layer: Layer, run: LocalRun): void {
   world.tally[run.job !== PRE_DEPLOY ? 'job-started' : result.code === 0 ? 'pre-deploy-passed' : 'pre-deploy-failed'] +=
     1
   world.checks.jobs.started(host, layer, task)
+  world.checks.stacks.started(layer, task)
   layer.tasks.push(task)
   awaitEnd(world, host, layer, task)
 }

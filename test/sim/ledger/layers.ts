@@ -199,6 +199,7 @@ function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffe
       if (effect.actBy !== null) watch.flips(host, intent, planOf(world, intent), world.now)
       if (effect.actBy !== null) world.checks.targets.flips(host, layer)
       if (effect.actBy !== null) world.checks.jobs.flips(layer)
+      if (effect.actBy !== null) world.checks.stacks.flips(layer)
       return later(random.int(200), () => {
         tallyFlip(world, layer)
         layer.current = effect.image

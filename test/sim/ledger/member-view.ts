@@ -23,7 +23,7 @@ import { isUpgraded } from './world.ts'
 /** The delay before an unreachable voter is replaced. It is shorter than the daemon's, since churn lasts only 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
 const OLD_FEATURES = ['releases', 'converge', 'signed-orders']
-const FEATURES = [...OLD_FEATURES, 'app-ledger', 'app-data', RUNS_RELEASES]
+const FEATURES = [...OLD_FEATURES, 'app-ledger', 'app-data', 'stacks', RUNS_RELEASES]
 
 /** Returns the layers in a host's health report, which omits apps that are neither running nor being installed. */
 export const reportedLayers = ({ layers }: Host): Layer[] =>

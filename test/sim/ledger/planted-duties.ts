@@ -1,4 +1,5 @@
 import type { Duty, DutyView, Finding } from '../../../rollout/duties/duty.ts'
+import { stacks, stacksDuty } from '../../../rollout/duties/stacks.ts'
 import { GROUP_DUTIES, type LedgerValue } from '../../../rollout/index.ts'
 import { appOf, hasApps } from './checks/read.ts'
 import type { Broken } from './planted-faults.ts'
@@ -53,10 +54,14 @@ const FAULTS: Partial<Record<Broken, readonly [duty: string, plant: (duty: Duty)
   'failover-ignored': ['failover', withFailover(null)],
   'pin-ignored': ['failover', withFailover(0)],
   'data-unrecorded': ['record-data', never],
+  'steps-unattended': ['stacks', never],
   'lost-at-once': ['lost-runs', seeing(({ watchedMs }) => ({ watchedMs: watchedMs * 1_000 }))],
 }
 
+/** A step waits less long than in the daemon for an app that only has to start, because rollouts here are short. */
+const DUTIES = GROUP_DUTIES.map(duty => (duty === stacks ? stacksDuty(100) : duty))
+
 export function dutiesAsPlanted({ broken }: World): readonly Duty[] {
   const fault = broken && FAULTS[broken]
-  return GROUP_DUTIES.map(duty => (fault && duty.name === fault[0] ? fault[1](duty) : duty))
+  return DUTIES.map(duty => (fault && duty.name === fault[0] ? fault[1](duty) : duty))
 }

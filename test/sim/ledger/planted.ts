@@ -1,9 +1,15 @@
-import { millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
-import type { LedgerValue, Permit } from '../../../rollout/index.ts'
+import { millis, type NodeId, type Plan, type StackPart, type Statement } from '../../../protocol/index.ts'
+import type { LedgerAction, LedgerValue, Permit } from '../../../rollout/index.ts'
 import { rolloutOf, rolloutsOf } from './checks/read.ts'
+import type { Broken } from './planted-faults.ts'
 import type { Host, Layer, World } from './types.ts'
 
 const PERMIT_TTL = 1_500
+const STACK_FAULTS: Partial<Record<Broken, Partial<StackPart>>> = {
+  'order-ignored': { after: { healthy: [], started: [] } },
+  'never-reverted': { keep: true },
+  'data-reverted': { keep: undefined },
+}
 
 export const withoutExpired = (value: LedgerValue, now: number): LedgerValue => ({
   ...value,
@@ -16,7 +22,14 @@ export function asJudged({ broken }: World, plan: Statement<Plan>): Statement<Pl
   if (broken === 'pre-deploy-ignored') return { ...plan, body: { ...plan.body, preDeploy: undefined } }
   if (broken === 'waves-ignored') return { ...plan, body: { ...plan.body, waves: [] } }
   if (broken === 'limit-ignored') return { ...plan, body: { ...plan.body, maxFailed: 99 } }
-  return plan
+  const { stack } = plan.body
+  const change = stack && broken && STACK_FAULTS[broken]
+  return change ? { ...plan, body: { ...plan.body, stack: { ...stack, ...change } } } : plan
+}
+
+export function withJudgedPlans(world: World, action: LedgerAction): LedgerAction {
+  if (action.type === 'start-stack') return { ...action, plans: action.plans.map(plan => asJudged(world, plan)) }
+  return action.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action
 }
 
 /** Returns the plan to pass to a host, altered if the injected bug makes hosts ignore part of the plan. */

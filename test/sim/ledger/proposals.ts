@@ -18,7 +18,7 @@ import {
 } from '../../../rollout/index.ts'
 import { admission, fromRogue, whyForbidden } from './admission.ts'
 import { answerOnceCaughtUp } from './catch-up.ts'
-import { asJudged } from './planted.ts'
+import { withJudgedPlans } from './planted.ts'
 import type { Host, Queued, World } from './types.ts'
 import { judged } from './voters.ts'
 import { believedBy, isOfEra, useVotersOf } from './world.ts'
@@ -199,7 +199,7 @@ export function drive(
   done: Done,
   inTurn = action !== null,
 ): void {
-  const judged = action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action
+  const judged = action && withJudgedPlans(world, action)
   if (!inTurn) return runProposer(world, host, judged, false, ([outcome]) => done(outcome!))
   host.waiting.push({ action: judged, since: world.now, done })
   writeNext(world, host)

@@ -1,5 +1,5 @@
 import { type Digest, MIN_RECLAIM_AFTER_MS, NO_GATES, type Plan, type Random } from '../../../protocol/index.ts'
-import { EPOCH_START, POLICY_BUDGET, type Shape, versionOf } from './fleet.ts'
+import { EPOCH_START, POLICY_BUDGET, type Shape, STACK_APPS, versionOf } from './fleet.ts'
 
 export interface AppSpec {
   readonly name: string
@@ -9,6 +9,8 @@ export interface AppSpec {
   readonly isRelease: boolean
   /** Whether this is the system layer, whose replacement takes down all the apps on the host. */
   readonly isSystem?: boolean
+  /** Whether a release is the target from the start, and runs on the first hosts. */
+  readonly isDeployed?: boolean
 }
 
 export interface Churn {
@@ -70,6 +72,8 @@ export interface Schedule {
   readonly outages?: { readonly failChecks: boolean } | undefined
   /** Gives every app a scheduled job, and adds a pre-deploy command to most plans. */
   readonly jobs?: boolean
+  /** The apps are the services of a stack, whose plans mostly start together. Some have a pre-deploy command. */
+  readonly stacks?: boolean
   /** Releases write data, and hosts change their group and lose disks. */
   readonly data?: boolean
   /** How long a host must be absent before voters reclaim its permits (the policy's `reclaimAfter`). */
@@ -223,6 +227,33 @@ export const withPorts = (schedule: Schedule): Schedule => ({
   apps: RELEASES.map(name => ({ name, k: schedule.apps[0]!.k, isRelease: true })),
   churn: { ...schedule.churn!, neglected: undefined },
 })
+
+/**
+ * Makes the apps the services of a stack. Most begin with version 1 on every host, since a schedule is too short for
+ * many deploys. In most schedules, version 2 of each is broken on every host.
+ */
+export function withStacks(schedule: Schedule, random: Random): Schedule {
+  const isBroken = random.int(4) > 0
+  const k = (): number => (random.int(2) === 0 ? schedule.k : POLICY_BUDGET)
+  return {
+    ...schedule,
+    stacks: true,
+    loss: Math.min(schedule.loss, 0.1),
+    upgradedAt: EPOCH_START,
+    limitsMemory: false,
+    apps: STACK_APPS.slice(0, 2 + random.int(3)).map(name => ({
+      name,
+      k: k(),
+      isRelease: true,
+      isDeployed: random.int(4) > 0,
+    })),
+    churn: { ...schedule.churn!, neglected: undefined },
+    isHealthy: (image, host) => !(isBroken && versionOf(image) === 2) && schedule.isHealthy(image, host),
+  }
+}
+
+/** Whether hosts run jobs or pre-deploy commands. */
+export const hasCommands = ({ jobs, stacks }: Schedule): boolean => jobs === true || stacks === true
 
 /** How long peers take to detect that a host is down or unhealthy. */
 export const DETECTION_MS = 300

@@ -297,6 +297,7 @@ export interface Checks {
   readonly jobs: JobCheck
   readonly data: DataCheck
   readonly stages: StageCheck
+  readonly stacks: StackCheck
   /** Runs the checks on a committed value. `value` must be newer than every value passed before. */
   committed(before: LedgerValue, value: LedgerValue): void
   /**
@@ -335,6 +336,10 @@ export interface TargetCheck {
   countOffTarget(): number
   /** Whether the plan ever completed and set the target image, even if the plan was later undone or aborted. */
   hadCompleted(plan: Plan): boolean
+  /** Whether the plan added an app that was stopped again, because its stack deploy failed. */
+  wasStopped(plan: Plan): boolean
+  /** Whether the plan was a step of a stack deploy that ended before its turn, and so left the target as it was. */
+  wasCancelled(plan: Plan): boolean
   /** Whether any committed value in the per-app format has shown the plan as done. */
   wasDonePerApp(plan: Plan): boolean
   /**
@@ -438,4 +443,19 @@ export interface StageCheck {
   /** Checks a voter that has decided, by this ledger value, to end a soak. */
   endsSoak(voter: Host, value: LedgerValue, generation: number): void
   committed(before: LedgerValue, value: LedgerValue): void
+}
+
+/**
+ * Checks invariant K1: the steps of a stack deploy begin in order, the deploy ends, and after a failure its apps go
+ * back, except those with data that had begun and did not fail.
+ */
+export interface StackCheck {
+  submitted(plans: readonly Statement<Plan>[]): void
+  /** Notes what a voter's value allows. Committed values are not enough, because nobody may learn of one in time. */
+  stored(value: LedgerValue): void
+  flips(layer: Layer): void
+  started(layer: Layer, task: Task): void
+  committed(value: LedgerValue): void
+  /** Returns a violation if a deploy has not ended, or a host still runs a release that went back. */
+  unsettled(): string | undefined
 }

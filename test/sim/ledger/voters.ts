@@ -1,5 +1,6 @@
 import { openPlan, type Plan, type Statement } from '../../../protocol/index.ts'
 import { type VoterReply, type VoterRequest, validatePlan, vote } from '../../../rollout/index.ts'
+import { plansStartedBy } from '../../../rollout/ledger/state/value.ts'
 import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
 import type { Host, World } from './types.ts'
@@ -21,10 +22,10 @@ function isSigned(plan: Statement<Plan>): boolean {
 export function answer(world: World, voter: Host, request: VoterRequest, reply: (reply: VoterReply) => void): void {
   const { broken, faulty, random, now } = world
   if (voter.silent) return
-  const begins =
-    request.type === 'accept' && request.change?.action.type === 'start' ? request.change.action : undefined
+  const action = request.type === 'accept' ? request.change?.action : undefined
+  const begins = action === undefined || action.type === 'batch' ? [] : plansStartedBy(action)
   // Mirrors the signature check in `decodeRequest`.
-  if (begins !== undefined && broken !== 'unsigned-path' && !isSigned(begins.plan)) return
+  if (broken !== 'unsigned-path' && !begins.every(isSigned)) return
   const result = vote(voter.memory, request, {
     self: voter.node,
     plan: id => judged(world, world.plan(id)),
@@ -43,6 +44,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
     result.state = { ...result.state!, promised: request.ballot }
   voter.memory = result.state
   world.steering.stored(result.state!, request)
+  world.checks.stacks.stored(result.state!.value)
   if (broken === 'reply-before-persist') reply(said)
   if (faulty && random.int(400) === 0) {
     world.tally['voter-disk-refused'] += 1

@@ -8,6 +8,7 @@ import {
   isActive,
   isPastFailureLimit,
   isSet,
+  isWaiting,
   type Rollout,
   rolloutOf,
   rolloutsOf,
@@ -93,7 +94,7 @@ export function createWatch(begin: LedgerValue): Watch {
       }
       compare(newest, value)
       moving = rolloutsOf(value)
-        .filter(rollout => isActive(rollout) && rollout.phase !== 'paused')
+        .filter(rollout => isActive(rollout) && rollout.phase !== 'paused' && !isWaiting(value, rollout))
         .map(rollout => {
           const same = moving.find(each => each.rollout.plan === rollout.plan && each.rollout.phase === rollout.phase)
           return { rollout, since: same?.since ?? now }

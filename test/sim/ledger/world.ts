@@ -16,7 +16,7 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
   const agenda = createAgenda()
   const nodes = nodesOf(schedule.hosts)
   const voters = nodes.slice(0, schedule.voters)
-  const configured = schedule.apps.filter(({ isRelease }) => !isRelease)
+  const configured = schedule.apps.filter(({ isRelease, isDeployed }) => !isRelease || isDeployed)
   const targets = Object.fromEntries(configured.map(({ name }) => [name, imagesOf(name)[0]!]))
   const begin: LedgerValue = { ...genesis('web', voters), targets: schedule.firstEver ? {} : targets }
   const world: World = {
@@ -158,8 +158,9 @@ function newLayer({ name, isRelease, isSystem = false }: AppSpec, current: Diges
  * Adds a host without starting its daemon. Layers declared in fleetd.yaml run `version`, or are empty for version 0.
  */
 export function addHost(world: World, node: NodeId, version: number): Host {
+  const isFirst = world.all.length < world.schedule.hosts && !world.schedule.firstEver
   const layers = world.schedule.apps.map(app =>
-    newLayer(app, app.isRelease ? null : (imagesOf(app.name)[version - 1] ?? null)),
+    newLayer(app, app.isRelease && !(app.isDeployed && isFirst) ? null : (imagesOf(app.name)[version - 1] ?? null)),
   )
   for (const layer of layers) layer.system = layers.find(other => other.isSystem && other !== layer)
   const rack = world.all.length % 3 === 1 ? 'b' : 'a'

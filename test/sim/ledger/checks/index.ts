@@ -8,6 +8,7 @@ import { createLeaveCheck } from './leaves.ts'
 import { overcommitted } from './memory.ts'
 import { isActive, rolloutOf } from './read.ts'
 import { checkPlacements, misplaced } from './replicas.ts'
+import { createStackCheck } from './stacks.ts'
 import { createStageCheck } from './stages.ts'
 import { createTargetCheck } from './targets.ts'
 
@@ -19,8 +20,10 @@ export function createChecks(world: () => World): Checks {
   const denials = createDenialCheck(world)
   const data = createDataCheck(world)
   const stages = createStageCheck(world)
+  const stacks = createStackCheck(world)
   return {
     stages,
+    stacks,
     disruption,
     targets,
     budget,
@@ -38,9 +41,12 @@ export function createChecks(world: () => World): Checks {
       leaves.committed(before, value)
       checkPlacements(world(), before, value)
       data.committed(before, value)
+      stacks.committed(value)
     },
     unsettled() {
       const { schedule, neglected, watch } = world()
+      const unfinished = stacks.unsettled()
+      if (unfinished !== undefined) return unfinished
       for (const { name } of schedule.apps) {
         if (name === neglected) continue
         const rollout = rolloutOf(watch.newest(), name)

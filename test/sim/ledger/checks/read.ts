@@ -25,6 +25,10 @@ export const rolloutOf = (value: LedgerValue, name: string): Rollout | undefined
 export const isActive = (rollout: Rollout | undefined): boolean =>
   rollout !== undefined && !['done', 'rolled-back', 'aborted'].includes(rollout.phase)
 
+/** Whether a rollout is a step of a stack deploy whose turn has not come. */
+export const isWaiting = (value: LedgerValue, { generation }: Rollout): boolean =>
+  hasApps(value) && value.stacks?.some(({ first, steps }) => steps[generation - first]?.state === 'waiting') === true
+
 /** Returns the plans that have started for an app, each with its latest phase. */
 export function historyOf(value: LedgerValue, name: string): { plan: Digest; phase: RolloutPhase }[] {
   const holder = hasApps(value) ? appOf(value, name) : value

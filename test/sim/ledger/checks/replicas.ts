@@ -42,6 +42,8 @@ export function checkPlacements({ watch, plan }: World, before: LedgerValue, val
     if (wanted !== undefined && !isDeepStrictEqual(wanted, app.placement))
       watch.violations.push(`P1: ${app.layer} lacks the placement of its plan`)
     const earlier = appOf(before, app.layer)
+    // An app that a failed stack deploy has added loses its placement.
+    if (app.stopped && app.reason.code === 'stack-failed') continue
     if (earlier?.plan !== app.plan || (isActive(earlier) && earlier.phase !== app.phase)) continue
     if (!isDeepStrictEqual(earlier.placement, app.placement))
       watch.violations.push(`P1: the placement of ${app.layer} changed without a plan`)

@@ -22,7 +22,9 @@ const binds = (plan: Plan, host: Host, { isSystem, current }: Layer): boolean =>
   selects(plan, host) || (isSystem && current === null && plan.select === undefined)
 
 const rolloutsOf = (world: World, value: LedgerValue, layer: Layer): Rollout[] =>
-  historyOf(value, layer.name).map(({ plan, phase }) => ({ plan: world.plan(plan)!.body, phase }))
+  historyOf(value, layer.name)
+    .map(({ plan, phase }) => ({ plan: world.plan(plan)!.body, phase }))
+    .filter(({ plan, phase }) => phase !== 'rolled-back' || !world.checks.targets.wasCancelled(plan))
 
 /**
  * Derives a layer's target from the rollout history. Returns the image of the last completed plan, and all the plans
@@ -32,6 +34,7 @@ function targetOf(world: World, rollouts: readonly Rollout[], layer: Layer) {
   let image = storedTarget(world.begin, layer.name) ?? undefined
   let plans: Plan[] = []
   for (const { plan, phase } of rollouts) {
+    if (phase === 'aborted' && world.checks.targets.wasStopped(plan)) continue
     // If the undo of a completed plan is aborted, hosts should still run the plan's image. A per-app ledger then still
     // records which hosts the plan applies to, but a legacy ledger does not.
     const isBinding = phase === 'done' || (phase === 'aborted' && world.checks.targets.wasDonePerApp(plan))
@@ -139,6 +142,8 @@ export function createTargetCheck(world: () => World): TargetCheck {
   /** The committed ledger values. `until` is the time at which a newer value was first seen. */
   const values: { readonly value: LedgerValue; until: number }[] = []
   const reported = new Set<string>()
+  /** The steps of stack deploys that were stopped or cancelled, by generation. */
+  const [stopped, cancelled] = [new Set<number>(), new Set<number>()]
 
   function offTarget(app?: string): { host: Host; layer: Layer; target: Digest | null }[] {
     const value = world().watch.newest()
@@ -156,7 +161,15 @@ export function createTargetCheck(world: () => World): TargetCheck {
     committed(value) {
       if (values.length > 0) values.at(-1)!.until = world().now
       values.push({ value, until: Number.POSITIVE_INFINITY })
+      for (const { generation, phase, reason, target, ...app } of hasApps(value) ? value.apps : []) {
+        if (reason.code !== 'stack-failed') continue
+        if (app.stopped) stopped.add(generation)
+        if (phase === 'rolled-back' && !target!.undone.some(each => each.generation === generation))
+          cancelled.add(generation)
+      }
     },
+    wasStopped: ({ generation }) => stopped.has(generation),
+    wasCancelled: ({ generation }) => cancelled.has(generation),
     flips(host, layer) {
       const { intent } = layer
       if (intent?.act !== 'replace' || intent.converges !== true) return

@@ -47,6 +47,8 @@ export function* violationsBetween(before: LedgerValue, value: LedgerValue, sign
 const stopsItself = (value: LedgerValue, rollout: Rollout, plan: Plan): boolean =>
   plan.previous === null &&
   (failedItsPreDeploy(value, plan) ||
+    // checks/stacks.ts checks that the deploy has failed.
+    (plan.stack !== undefined && ['stack-failed', 'no-host'].includes(appOf(value, plan.layer)!.reason.code)) ||
     (plan.onFailure === 'stop' && (isPastFailureLimit(rollout, plan) || lostTooMany(value, rollout, plan))))
 
 /** Whether the voters reclaimed more hosts with the new image than may be down, or during a soak all that had it. */
