@@ -1,5 +1,5 @@
 import { storedVersion } from '../../protocol/input/names.ts'
-import { countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
+import { collect, countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
 import { type Flag, flagsUnder, forApp, type Spec } from '../spec.ts'
 import { ENV, withEnv } from './env-flag.ts'
 import { status } from './status/status.ts'
@@ -10,6 +10,21 @@ const GROUP: Flag = {
   flags: '--group <group>',
   help: "the app's group (default: the group that runs the app, or the group in deploy.yaml)",
 }
+const STACK: Flag = { flags: '--stack', help: 'take the name for a stack, even if an app has it too' }
+const COMPOSE: readonly Flag[] = flagsUnder('Compose options', [
+  { flags: '-f, --file <file>', help: 'a Compose file; repeat it to merge several', parse: collect },
+  { flags: '-p, --project-name <name>', help: "the stack's name (default: the project's name, or its directory's)" },
+  { flags: '--profile <profile>', help: 'also deploy the services of this profile; may be repeated', parse: collect },
+  {
+    flags: '--env-file <file>',
+    help: 'read variables from this file instead of .env; may be repeated',
+    parse: collect,
+  },
+  { flags: '--import-secrets', help: 'store new and changed credentials from .env files without asking' },
+  { flags: '--no-import-secrets', help: 'use the stored secrets, whatever .env files say' },
+  { flags: '--pull', help: 'take the newest image of each tag from its registry' },
+  { flags: '--remove-orphans', help: "undeploy the stack's apps that the project no longer has" },
+])
 const ROLLOUT_OPTIONS = 'Rollout options'
 const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
   { flags: '--detach', help: 'start the rollout and return without waiting for it' },
@@ -52,7 +67,7 @@ const ALLOW_DATA_LOSS: Flag = {
 export const APPS: readonly Spec[] = [
   {
     usage: 'deploy [path]',
-    summary: 'Build a release from deploy.yaml, sign it and roll it out',
+    summary: 'Build releases from deploy.yaml or a Compose file, and roll them out',
     flags: [
       GROUP,
       { flags: '--env <environment>', help: 'apply the overrides that deploy.yaml defines for this environment' },
@@ -72,6 +87,7 @@ export const APPS: readonly Spec[] = [
         help: 'create deploy files in the directory, based on its Compose file or Dockerfile if it has one',
       },
       { flags: '--schema', help: 'only write the JSON Schema that editors use to validate deploy.yaml' },
+      ...COMPOSE,
       FORCE,
       ALLOW_DATA_LOSS,
       ...ROLLOUT,
@@ -81,17 +97,17 @@ export const APPS: readonly Spec[] = [
     load: async () => (await load()).deploy,
   },
   {
-    usage: 'status [app]',
+    usage: 'status [app|stack]',
     summary: "Show each app's target release and any unhealthy hosts",
-    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
+    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV, STACK],
     example: `fleetctl status shop
     shows how many hosts are healthy on the target release, and why the others are not`,
     load: async () => forApp(withEnv(status)),
   },
   {
-    usage: 'ps [app]',
+    usage: 'ps [app|stack]',
     summary: 'List which host runs which app',
-    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV],
+    flags: [{ flags: '--group <group>', help: 'only this group' }, ENV, STACK],
     example: `fleetctl ps shop
     lists each host that runs or should run the app, with its release and health`,
     load: async () => forApp(withEnv((await import('./status/ps.ts')).ps)),
@@ -129,11 +145,12 @@ export const APPS: readonly Spec[] = [
     load: async () => forApp(withEnv((await load()).restart)),
   },
   {
-    usage: 'rollback <app>',
+    usage: 'rollback <app|stack>',
     summary: 'Go back to the previous release, with its settings and secrets',
     flags: [
       GROUP,
       ENV,
+      STACK,
       {
         flags: '--to <version>',
         help: 'roll back to this version instead of the previous release',
@@ -149,11 +166,12 @@ export const APPS: readonly Spec[] = [
     load: async () => forApp(withEnv((await load()).rollback)),
   },
   {
-    usage: 'undeploy <app>',
+    usage: 'undeploy <app|stack>',
     summary: 'Stop an app and remove it from its hosts',
     flags: [
       GROUP,
       ENV,
+      STACK,
       { flags: '--purge', help: "also delete the app's data directory (FLEET_DATA)" },
       EXPORT,
       FORCE,
@@ -164,11 +182,12 @@ export const APPS: readonly Spec[] = [
     load: async () => forApp(withEnv((await load()).undeploy)),
   },
   {
-    usage: 'logs <app>',
+    usage: 'logs <app|stack>',
     summary: "Show an app's output from all hosts, merged by time",
     flags: [
       { flags: '--group <group>', help: "the app's group, if the app runs in several groups" },
       ENV,
+      STACK,
       { flags: '--node <node>', help: 'only this host, by name or id' },
       { flags: '--job <job>', help: 'only the output of this job, or of preDeploy' },
       { flags: '-f, --follow', help: 'keep printing new lines' },

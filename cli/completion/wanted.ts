@@ -39,6 +39,7 @@ const MEANING: Readonly<Record<string, Live | 'files'>> = {
   zone: 'zone',
   layer: 'layer',
   app: 'layer',
+  'app|stack': 'layer',
   digest: 'evidence',
   generation: 'generation',
   path: 'files',

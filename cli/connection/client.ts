@@ -84,6 +84,8 @@ const LONG_CALLS: Partial<Record<PlainName, string>> = {
   'GET /v1/images/:ref/diff': 'comparing the images',
   'POST /v1/images/:ref/remove': 'removing the image',
   'POST /v1/images/gc': 'collecting unused images',
+  'POST /v1/stacks': 'submitting the plans',
+  'POST /v1/stacks/:group/placement': 'choosing hosts',
   'POST /v1/drift': 'scanning for drift',
   'GET /v1/audit/verify': 'verifying the audit log',
 }

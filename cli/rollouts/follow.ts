@@ -14,7 +14,7 @@ import { watchQuorum } from './quorum-watch.ts'
 import { pausedHint, reasonsOf } from './reasons.ts'
 
 export const PAUSED = 4
-const ROLLED_BACK = 3
+export const ROLLED_BACK = 3
 /** The exit code for each final phase of a followed rollout. */
 const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': ROLLED_BACK }
 

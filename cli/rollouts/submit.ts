@@ -33,12 +33,12 @@ export interface Submission {
   redraft(): Promise<Plan>
 }
 
-function signPlan({ authority, key }: Signer, plan: Plan): Statement<Plan> {
+export function signPlan({ authority, key }: Signer, plan: Plan, now = Date.now() as Millis): Statement<Plan> {
   // Mark these fields as critical, so that a daemon that does not know them rejects the plan. Ignoring them would run
   // the app on every host, or skip the pre-deploy migration.
   const critical = (['placement', 'assignment', 'preDeploy'] as const).filter(field => plan[field] !== undefined)
   const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
-  return sign(PLAN, authority.fleet, Date.now() as Millis, body, [key])
+  return sign(PLAN, authority.fleet, now, body, [key])
 }
 
 /** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */

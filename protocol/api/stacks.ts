@@ -19,6 +19,8 @@ const stepViewSchema = z.object({
   version: z.string().nullable(),
   /** With the state `waiting`: the apps that hold it back. */
   waitsFor: list(label).optional(),
+  /** Set if the app was new, and so was stopped instead of going back. */
+  stopped: z.literal(true).optional(),
   /** Set if the step's rollout is paused. */
   paused: z.literal(true).optional(),
 })

@@ -1,5 +1,6 @@
 import { type Manifest, secretsOf, secretTitle } from '../../../protocol/index.ts'
 import { short } from '../../output/text.ts'
+import { PENDING_VERSION } from './secret-versions.ts'
 
 /** One setting that differs between two releases. A `null` value means that the setting is absent. */
 export interface ReleaseChange {
@@ -17,6 +18,10 @@ export function changesBetween(before: Manifest | undefined, after: Manifest): R
     .map(setting => ({ setting, from: from.get(setting) ?? null, to: to.get(setting) ?? null }))
 }
 
+/** Whether a setting is one that `deploy` adds, and that only repeats the changes of files or secrets. */
+export const isDerived = ({ setting }: ReleaseChange): boolean =>
+  /^run\.(files\.\d+\.digest|secretVariables|secretReferences)$/.test(setting)
+
 export function describeChange({ setting, from, to }: ReleaseChange): string {
   if (from === null) return `+ ${setting}: ${to}`
   return to === null ? `- ${setting}: ${from}` : `~ ${setting}: ${from} -> ${to}`
@@ -28,7 +33,11 @@ function settingsOf(manifest: Manifest | undefined): Map<string, string> {
   return new Map([
     ...flatten('run', run),
     ...Object.entries(secrets).map(
-      ([name, version]) => [`run.secrets.${secretTitle(name)}`, `version ${short(version)}`] as const,
+      ([name, version]) =>
+        [
+          `run.secrets.${secretTitle(name)}`,
+          version === PENDING_VERSION ? 'a new version' : `version ${short(version)}`,
+        ] as const,
     ),
     ...flatten('rollout.select', select),
   ])

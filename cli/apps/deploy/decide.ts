@@ -6,7 +6,7 @@ import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { fileChangeLines } from '../file/mounted-files.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
 import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
-import { changesBetween, describeChange } from './changes.ts'
+import { changesBetween, describeChange, isDerived } from './changes.ts'
 import { hasDomains } from './domains.ts'
 import { exportRefusal, optionsForExport, preDeployRefusal } from './export.ts'
 import { type DeployOptions, type Facts, needsReadiness, type Progress, progressOf, type Readiness } from './facts.ts'
@@ -197,7 +197,7 @@ function makesItsOwnCopy(
 function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size }: Readiness): Output {
   const { group, manifest, running, app, placement, fileChanges = [] } = facts
   const mounted = fileChanges.length === 0 ? {} : { fileChanges }
-  const changes = changesBetween(running, manifest)
+  const changes = changesBetween(running, manifest).filter(change => !isDerived(change))
   const filesChanged = running?.index !== manifest.index
   const names = hosts.map(({ name }) => name)
   const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)

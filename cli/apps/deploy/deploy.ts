@@ -21,8 +21,11 @@ import { gatherAfterWaiting, gatherFacts, gatherRequest, withReadiness } from '.
 import { completeIngress } from './ingress.ts'
 import { warn } from './preflight.ts'
 
-interface Flags
-  extends Pick<RolloutStartOptions, 'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason' | 'allowDataLoss'> {
+export interface DeployFlags
+  extends Pick<
+    RolloutStartOptions,
+    'group' | 'dryRun' | 'detach' | 'force' | 'sign' | 'reason' | 'allowDataLoss' | 'copy'
+  > {
   readonly version?: string
   readonly env?: string
   readonly init?: true
@@ -32,7 +35,7 @@ interface Flags
   readonly caddy?: string
 }
 
-export async function deploy(context: Context, place: string | undefined, flags: Flags): Promise<number> {
+export async function deployApp(context: Context, place: string | undefined, flags: DeployFlags): Promise<number> {
   if (flags.init || flags.schema) {
     const cause = flags.init ? 'with --init' : 'with --schema'
     warnOfIgnored(context, flags, ['version', 'env', 'dryRun', 'force', 'reason', 'sign', 'export', 'caddy'], cause)
@@ -54,13 +57,13 @@ export async function deploy(context: Context, place: string | undefined, flags:
 }
 
 /** Deploys a file on another's behalf. It prints no JSON, which scripts would take for the other's. */
-function deployQuietly(context: Context, path: string): Promise<number> {
+export function deployQuietly(context: Context, path: string): Promise<number> {
   const nothing = (): void => undefined
   // With --force, since the cause of an earlier failure may be gone.
-  return deploy(context.json ? { ...context, emit: nothing, show: nothing } : context, path, { force: true })
+  return deployApp(context.json ? { ...context, emit: nothing, show: nothing } : context, path, { force: true })
 }
 
-async function withImpliedSettings(
+export async function withImpliedSettings(
   context: Context,
   file: DeployFile,
   scope: { readonly group: string; readonly dryRun: boolean },
@@ -92,7 +95,7 @@ async function apply(
   return apply(context, signer, await gatherAfterWaiting(context, facts, options), options)
 }
 
-function optionsOf(context: Context, file: DeployFile, flags: Flags): DeployOptions {
+export function optionsOf(context: Context, file: DeployFile, flags: DeployFlags): DeployOptions {
   const { version, group, env: _env, export: bundle, caddy, dryRun = false, ...planFlags } = flags
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))
     throw new FleetError('bad-input', `--version ${version} is reserved for "fleetctl undeploy"; choose another`)

@@ -26,7 +26,7 @@ export async function groupFor(context: Context, file: DeployFile, given: string
   return group
 }
 
-async function groupsOf({ client }: Context): Promise<string[]> {
+export async function groupsOf({ client }: Context): Promise<string[]> {
   const { members } = await client.call('GET /v1/members')
   const { version } = await client.call('GET /v1/info')
   if (!members.some(({ features }) => features !== undefined))

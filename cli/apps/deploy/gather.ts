@@ -20,13 +20,15 @@ import { healthcheckOf } from './image-facts.ts'
 import { appsIn } from './ingress.ts'
 import { askHosts } from './preflight.ts'
 import { digestOf, manifestOf, releaseManifest } from './release.ts'
-import { releaseOf, useOfFile } from './secret-versions.ts'
+import { releaseOf, useOfFile, withoutPending } from './secret-versions.ts'
 import { namesakesOf } from './versions.ts'
 
 export interface RequestScope {
   readonly group: string
   /** A dry run does not unlock the key, and so has no signer. */
   readonly signer: Signer | undefined
+  /** The secrets that a dry run would store first. */
+  readonly pendingSecrets?: ReadonlySet<string>
 }
 
 /**
@@ -36,7 +38,7 @@ export interface RequestScope {
 export async function gatherRequest(
   context: Context,
   file: DeployFile,
-  { group, signer }: RequestScope,
+  { group, signer, pendingSecrets }: RequestScope,
   options: DeployOptions,
 ): Promise<DeployRequest> {
   const { layer } = file
@@ -46,7 +48,10 @@ export async function gatherRequest(
   }
   await requireQuorum(context, group)
   if (file.preDeploy !== undefined) await requireCurrentDaemon(context, 'preDeploy')
-  const [release, rights] = await Promise.all([releaseOf(context, file, group), rightsOf(context, signer)])
+  const [release, rights] = await Promise.all([
+    releaseOf(context, file, group, pendingSecrets),
+    rightsOf(context, signer),
+  ])
   // A deployer key sees only its own secrets and apps.
   const isOperator = rights.deployer === undefined
   if (isOperator) await assertCertificatesExist(context, file, group)
@@ -115,7 +120,7 @@ export async function withReadiness(context: Context, facts: Facts, options: Dep
     askHosts(
       context,
       { group, layer: release.layer, placement, assignment, allowDataLoss, deployer: rights.deployer },
-      manifest,
+      { kind: manifest.kind, release: withoutPending(manifest.release!) },
     ),
     healthcheckOf(file, source.measured),
     // The upload finds this out by itself.

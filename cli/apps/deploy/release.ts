@@ -25,7 +25,7 @@ export const labelOf = ({ name, version }: Manifest): string => `${name}:${versi
 export function releaseManifest(
   name: string,
   version: string | undefined,
-  content: ContentFields & Partial<Pick<Manifest, 'labels'>>,
+  content: ContentFields & Partial<Pick<Manifest, 'labels' | 'provenance'>>,
   release: Release,
 ): Manifest {
   const manifest: Manifest = {

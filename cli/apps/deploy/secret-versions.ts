@@ -26,6 +26,18 @@ import { manifestOf } from './release.ts'
 /** The version of a secret that a dry run would have stored first. */
 export const PENDING_VERSION = '0'.repeat(64) as Digest
 
+/** Leaves out the secrets that a dry run has not stored, so that hosts do not report them as missing. */
+export function withoutPending(release: Release): Release {
+  const stored = (versions: unknown): Versions =>
+    Object.fromEntries(Object.entries(versions as Versions).filter(([, version]) => version !== PENDING_VERSION))
+  const { run, secrets } = release
+  return {
+    ...release,
+    secrets: stored(secrets),
+    run: run.moreSecrets ? { ...run, moreSecrets: stored(run.moreSecrets) } : run,
+  }
+}
+
 type Versions = Readonly<Record<string, Digest>>
 
 /** The secrets in `pending` get PENDING_VERSION, as secrets of the file's stack. */

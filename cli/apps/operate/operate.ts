@@ -1,14 +1,5 @@
-import {
-  type AppHost,
-  type AppView,
-  type Digest,
-  FleetError,
-  type Manifest,
-  UNDEPLOY_VERSIONS,
-} from '../../../protocol/index.ts'
-import { openTree, Warnings } from '../../../protocol/tree/index.ts'
+import { type AppHost, type AppView, type Digest, FleetError, type Manifest } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
-import { measure } from '../../images/build/index.ts'
 import { warnOfIgnored } from '../../input/flag-warnings.ts'
 import { findNode } from '../../nodes/find.ts'
 import { plural, short } from '../../output/text.ts'
@@ -20,12 +11,13 @@ import { assertMayDeploy } from '../../trust/authority.ts'
 import { type Signer, signerOf, signsAlone } from '../../trust/signer.ts'
 import { isOffline } from '../deploy/devices.ts'
 import { preflight, rosterOf, takingPart, warn } from '../deploy/preflight.ts'
-import { labelOf, manifestOf, publish, releaseManifest } from '../deploy/release.ts'
+import { labelOf, manifestOf } from '../deploy/release.ts'
 import { announce, appReport } from '../deploy/report.ts'
 import { isUnderWay, rollOut, withAppDefaults } from '../deploy/roll-out.ts'
 import { rolloutToSupersede } from '../deploy/supersede.ts'
 import { endsByItself, findApp, requireApp, settledTarget } from '../group.ts'
 import { carryOut, checkExport, isLocal } from './carry-out.ts'
+import { prepareRemoval } from './removal.ts'
 
 // The restart, rollback and undeploy commands. Each runs as a rollout, and so respects the app's max-unavailable limit.
 
@@ -195,24 +187,7 @@ export async function undeploy(
   const command = { app, signer, flags }
   await checkExport(context, command)
   if (app.isIngress) warn(context, `this stops every domain of group ${group}, until a deploy adds an ingress again`)
-  const empty = openTree([], new Warnings())
-  const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
-  const release = {
-    layer: name,
-    run: {},
-    secrets: {},
-    select: {},
-    undeploy: purge === true ? 'purge' : 'keep-data',
-  } as const
-  const manifest = releaseManifest(name, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
-  const asked = await preflight(context, { group, layer: name }, manifest)
-  const holders = asked.filter(({ hasLayer }) => hasLayer)
-  const isUp = ({ node }: { readonly node: string }): boolean =>
-    app.hosts.find(host => host.node === node)?.reachable !== false
-  // A plan needs at least one reachable host. If no reachable host has the app, add another host of the group.
-  const chosen = holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]
-  const hosts = rosterOf(chosen) ?? chosen.map(({ node }) => node)
-  const image = await publish(context, signer, measured, manifest)
+  const { image, manifest, asked, chosen, hosts } = await prepareRemoval(context, signer, app, purge === true)
   // An offline device may have imported the app since it last reported.
   const involved = asked.filter(host => host.intermittent === true || host.hasLayer)
   const reached = involved.length > 0 ? involved : chosen

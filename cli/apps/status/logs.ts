@@ -1,11 +1,12 @@
 import { once } from 'node:events'
-import type { LogLine } from '../../../protocol/api/index.ts'
-import { FleetError } from '../../../protocol/errors.ts'
+import type { LogUpdate } from '../../../protocol/api/index.ts'
+import { FleetError, toFleetError } from '../../../protocol/errors.ts'
 import type { Context } from '../../context.ts'
 import { groupOfApp } from '../group.ts'
+import { findStack, type NameFlags, type Stack, serviceOf } from '../stack/find.ts'
+import { byArrival, byTime, type StackLogLine, type StackLogUpdate } from './merge-logs.ts'
 
-interface Options {
-  readonly group?: string
+interface Options extends NameFlags {
   readonly node?: string
   readonly job?: string
   readonly follow?: boolean
@@ -14,10 +15,39 @@ interface Options {
   readonly timestamps?: boolean
 }
 
-export async function run(context: Context, app: string, options: Options): Promise<void> {
-  const { client, terminal, signal, json } = context
-  // --group skips the ledger lookup, so logs stay available while the group has no quorum.
-  const group = options.group ?? (await groupOfApp(context, app, undefined))
+const isMissing = (error: unknown): boolean => ['not-found', 'unauthorized'].includes(toFleetError(error).code)
+
+export async function run(context: Context, name: string, options: Options): Promise<void> {
+  // --group skips the ledger lookup, so an app's logs stay available while the group has no quorum.
+  const looksFirst = options.group === undefined || options.stack === true
+  let stack = looksFirst ? await findStack(context, name, options) : undefined
+  if (stack === undefined)
+    try {
+      const group = options.group ?? (await groupOfApp(context, name, undefined))
+      return await print(context, linesOf(context, { group, app: name }, options), options)
+    } catch (error) {
+      stack =
+        looksFirst || !isMissing(error) ? undefined : await findStack(context, name, options).catch(() => undefined)
+      if (stack === undefined) throw error
+    }
+  let missing = 0
+  const streams = stack.apps.map(async function* ({ app, group }): AsyncGenerator<StackLogUpdate> {
+    try {
+      for await (const update of linesOf(context, { group, app }, options))
+        yield update.type === 'lines' ? { ...update, lines: update.lines.map(line => ({ app, ...line })) } : update
+    } catch (error) {
+      // Not every app has started, or has the job or the host that was asked for.
+      if (toFleetError(error).code !== 'not-found' || ++missing === streams.length) throw error
+    }
+  })
+  return print(context, (options.follow === true ? byArrival : byTime)(streams), options, stack)
+}
+
+function linesOf(
+  { client }: Context,
+  params: { group: string; app: string },
+  options: Options,
+): AsyncIterable<LogUpdate> {
   const query = {
     node: options.node,
     job: options.job,
@@ -25,8 +55,17 @@ export async function run(context: Context, app: string, options: Options): Prom
     since: options.since?.toString(),
     tail: options.tail === 'all' ? undefined : options.tail?.toString(),
   }
-  const format = json ? printableJson : textFormat(context, options.timestamps === true)
-  const updates = client.updates('GET /v1/logs/:group/:app', { params: { group, app }, query })
+  return client.updates('GET /v1/logs/:group/:app', { params, query })
+}
+
+async function print(
+  context: Context,
+  updates: AsyncIterable<StackLogUpdate>,
+  options: Options,
+  stack?: Stack,
+): Promise<void> {
+  const { client, terminal, signal, json } = context
+  const format = json ? printableJson : textFormat(context, options.timestamps === true, stack)
   for await (const update of updates) {
     if (update.type === 'notice') {
       const { node, message, lostLines } = update
@@ -44,10 +83,10 @@ export async function run(context: Context, app: string, options: Options): Prom
 }
 
 /** Returns a log line formatter that pads each host name to the longest name seen so far. */
-function textFormat({ paint }: Context, timestamps: boolean): (line: LogLine) => string {
+function textFormat({ paint }: Context, timestamps: boolean, stack: Stack | undefined): (line: StackLogLine) => string {
   let width = 0
-  return ({ name: host, job, at, text }) => {
-    const name = job === undefined ? host : `${host} ${job}`
+  return ({ name: host, app, job, at, text }) => {
+    const name = [stack && serviceOf(stack.name, app!), host, job].filter(Boolean).join(' ')
     width = Math.max(width, name.length)
     const time = timestamps ? `${paint('dim', new Date(at).toISOString())} ` : ''
     return `${paint('cyan', `${printable(name).padEnd(width)} |`)} ${time}${printable(text)}`

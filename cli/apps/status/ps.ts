@@ -3,7 +3,8 @@ import type { Context } from '../../context.ts'
 import { type TableColumn, tableFor } from '../../output/table.ts'
 import { plural, releaseName } from '../../output/text.ts'
 import { printWarnings } from '../../output/warnings.ts'
-import { readApps, requireApp } from '../group.ts'
+import { requireApp } from '../group.ts'
+import { type NameFlags, readNamed } from '../stack/find.ts'
 
 type Row = Pick<AppHost, 'name' | 'version' | 'health' | 'completed' | 'problem' | 'standing'> &
   Pick<AppView, 'app' | 'group'>
@@ -29,12 +30,8 @@ function rowsOf({ app, group, hosts, assigned = 0 }: AppView): Row[] {
   return [...rows, { app, group, name: '', version: null, health: 'unknown', problem }]
 }
 
-export async function ps(
-  context: Context,
-  name: string | undefined,
-  options: { readonly group?: string },
-): Promise<void> {
-  const { apps, unknown } = await readApps(context, { app: name, group: options.group })
+export async function ps(context: Context, name: string | undefined, options: NameFlags): Promise<void> {
+  const { apps, unknown } = await readNamed(context, name, options)
   if (name !== undefined && apps.length === 0) await requireApp(context, name, options.group)
   const instances = apps.flatMap(({ app, group, hosts }) => hosts.map(host => ({ app, group, ...host })))
   const rows = apps.flatMap(rowsOf)

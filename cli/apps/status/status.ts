@@ -5,7 +5,8 @@ import { plain, plural } from '../../output/text.ts'
 import { lostQuorums, quorumOrRebootError, showAfterQuorumLoss } from '../../rollouts/quorum.ts'
 import { reasonsOf } from '../../rollouts/reasons.ts'
 import { byText } from '../deploy/preflight.ts'
-import { noHostsNote, readApps, requireApp } from '../group.ts'
+import { noHostsNote, requireApp } from '../group.ts'
+import { type NameFlags, readNamed } from '../stack/find.ts'
 import {
   domainLine,
   ledgerStateOf,
@@ -20,12 +21,12 @@ import { STATUS_COLUMNS } from './table.ts'
 /** The maximum number of host problems listed per app. Warnings have the same limit. `status APP` lists them all. */
 const MAX_LISTED = 10
 
-export async function status(
-  context: Context,
-  app: string | undefined,
-  { group }: { readonly group?: string },
-): Promise<void> {
-  const [answer, lost] = await Promise.all([readApps(context, { app, group }), lostQuorums(context, group)])
+export async function status(context: Context, app: string | undefined, flags: NameFlags): Promise<void> {
+  const { group } = flags
+  const [{ isStack: _, ...answer }, lost] = await Promise.all([
+    readNamed(context, app, flags),
+    lostQuorums(context, group),
+  ])
   if (app !== undefined && answer.apps.length === 0) {
     const unreadable = lost.find(each => answer.unknown.includes(each.group))
     if (unreadable !== undefined) throw await quorumOrRebootError(context, unreadable)

@@ -31,7 +31,7 @@ export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
 )
 
 /** Content whose chunks are known. It was either read locally (`parts`) or is already in the fleet (`stored`). */
-export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest, 'labels'>> } & (
+export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest, 'labels' | 'provenance'>> } & (
   | { readonly parts: readonly MeasuredPart[] }
   | { readonly stored: Digest }
 )
@@ -147,6 +147,15 @@ export async function measureStored(context: Context, reference: string, listsCh
     if (typeof sameFiles !== 'string') throw error
     return findImage(context, sameFiles)
   })
+  return measureKnown(context, found, listsChunks)
+}
+
+/** Like `measureStored`, for an image whose manifest the caller has. */
+export async function measureKnown(
+  context: Context,
+  found: { readonly digest: Digest; readonly manifest: Manifest },
+  listsChunks: boolean,
+): Promise<Measured> {
   const { kind, size, chunks, index, blobs, labels } = found.manifest
   // Keep the labels that map a blob's digest to its SHA-512 alias, because they are part of the image's layout.
   const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))

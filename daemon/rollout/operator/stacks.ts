@@ -98,6 +98,7 @@ function viewOf(value: LedgerValue, { name, first, phase, steps }: StackDeploy):
       state,
       version: current.history.find(past => past.generation === generation)?.version ?? null,
       ...(waitsFor && { waitsFor }),
+      ...(current.generation === generation && current.stopped && { stopped: true }),
       ...(current.generation === generation && current.phase === 'paused' && { paused: true }),
     }
   })
