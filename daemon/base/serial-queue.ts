@@ -11,3 +11,15 @@ export function createSerialQueue(): SerialQueue {
     return result
   }
 }
+
+const queues = new Map<string, Promise<unknown>>()
+
+/** Runs `work` after all earlier work with the same key, such as a path, anywhere in this process. */
+export function exclusively<T>(key: string, work: () => Promise<T>): Promise<T> {
+  const result = (queues.get(key) ?? Promise.resolve()).then(work)
+  const ended: Promise<unknown> = result
+    .catch(() => undefined)
+    .then(() => queues.get(key) === ended && queues.delete(key))
+  queues.set(key, ended)
+  return result
+}

@@ -148,6 +148,13 @@ export interface Runtime {
   dataOwner(instance: ProgramInstance): Promise<number | undefined>
   /** Lists the paths outside FLEET_DATA that the program may keep data in. */
   hostVolumes?(workload: Pick<Workload, 'run' | 'fromRelease'>): string[]
+  /** Throws `refused` if the next workload would start without data that the current one has. Changes nothing. */
+  verifyChange?(current: Workload, next: Workload): Promise<void>
+  /**
+   * Undoes what another release's pre-deploy command or trial has done to the running instance's mounted files. Returns
+   * false, at once, if none has run since the last call.
+   */
+  restoreFiles?(instance: ProgramInstance): Promise<boolean>
   /**
    * Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. The run of a
    * one-shot app `isMain`, and takes over the app's data as a supervised program does.

@@ -86,6 +86,9 @@ function mapTemplates(run: RunSettings, change: (template: string, isAddress: bo
     checks: checks(run.checks),
     ports: run.ports.map(address),
     volumes: run.volumes.map(plain),
+    ...(run.files && {
+      files: run.files.map(file => (file.content ? { ...file, content: plain(file.content) } : file)),
+    }),
     ...(run.ingress?.bind !== undefined && { ingress: { ...run.ingress, bind: plain(run.ingress.bind) } }),
     services: Object.fromEntries(
       Object.entries(run.services).map(([name, service]) => [name, { ...service, checks: checks(service.checks) }]),

@@ -3,9 +3,13 @@
 
 export type { Donor } from './donor.ts'
 export type { Drift } from './drift.ts'
+export { type Entry, entriesOf } from './entries.ts'
 export type { Copy, TopFile } from './extract.job.ts'
+export { withFileReader } from './file-reader.ts'
 export { type ImageFiles, imageFilesOf } from './image-files.ts'
 export { differenceOf, driftOf, unpackImage } from './operations.ts'
 export { O_PATH, openBeneath, PathHandle, walkExclusive } from './path-handle.ts'
+export { type ContentReader, readRange } from './reader.ts'
 export { chownPrivateFiles, erase, isEditedSince, makeWritable, seal, unseal, unshare } from './seal.ts'
 export { bytesOnDisk } from './source.ts'
+export { tarHeaders } from './tar.ts'

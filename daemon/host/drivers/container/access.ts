@@ -2,7 +2,7 @@
 import { chownSync } from 'node:fs'
 import { chmod, chown, mkdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { FleetError } from '../../../../protocol/index.ts'
+import { FleetError, settings } from '../../../../protocol/index.ts'
 import { PathHandle } from '../../../../rollout/index.ts'
 import { isRoot } from '../process/accounts.ts'
 import { changeTree } from '../slots/permissions.ts'
@@ -16,7 +16,7 @@ const KEEP_ID_VERSION = '4.3'
 const OPEN_TO_ALL = 0o777
 
 /** A uid and gid as the host sees them. */
-interface Owner {
+export interface Owner {
   readonly uid: number
   readonly gid: number
 }
@@ -47,7 +47,31 @@ export function accessFor(engine: Engine, user: ContainerUser): Access {
   return { flags: [`--userns=keep-id:uid=${user.uid},gid=${user.gid}`] }
 }
 
-function remappedAccess(map: IdMap, user: ContainerUser): Access {
+/** How to write the files of one entry of `run.files`. */
+export interface FileAccess {
+  /** Undefined if the daemon cannot give files away. */
+  readonly owner: Owner | undefined
+  /** The mode for an entry of the release. */
+  modeOf(entry: { readonly type: 'file' | 'directory' | 'symlink'; readonly mode?: number }): number
+}
+
+export function fileAccessFor(engine: Engine, user: ContainerUser, file: settings.MountedFile): FileAccess {
+  const { uid = user.uid, gid = user.gid } = file
+  // Under podman, the daemon's own files are those of the container's user. Otherwise the mode has to stand in for the
+  // owner, which is safe because the host's other users cannot enter the directories above.
+  const isOwner = isRoot() || (uid === user.uid && (engine.name === 'podman' || (uid === 0 && !engine.idMap)))
+  return {
+    owner: isRoot() ? hostOwner(engine, { uid, gid }) : undefined,
+    modeOf({ type, mode = 0o777 }) {
+      const wanted = (type === 'file' ? settings.modeOf(file) : undefined) ?? mode & 0o755
+      return isOwner ? wanted : wanted | ((wanted >> 6) * 0o011)
+    },
+  }
+}
+
+/** Maps ids in a container to those on the host. Throws `refused` if the engine has none for them. */
+export function hostOwner({ idMap: map }: Pick<Engine, 'idMap'>, user: ContainerUser): Owner {
+  if (map === undefined) return user
   const [uid, gid] = [hostId(map.uids, user.uid), hostId(map.gids, user.gid)]
   if (uid === undefined || gid === undefined)
     throw new FleetError(
@@ -55,9 +79,14 @@ function remappedAccess(map: IdMap, user: ContainerUser): Access {
       `Docker's userns-remap has no host ids mapped for container user ${user.uid}:${user.gid}; ` +
         'set "user" to a lower uid and gid, or widen the ranges in /etc/subuid and /etc/subgid',
     )
+  return { uid, gid }
+}
+
+function remappedAccess(map: IdMap, user: ContainerUser): Access {
+  const owner = hostOwner({ idMap: map }, user)
   // Make the data world-writable: a non-root daemon can neither chown it nor share a group with the container.
   if (!isRoot()) return { mode: OPEN_TO_ALL, flags: [] }
-  return { owner: { uid, gid }, ...(user.uid === 0 ? { rootOf: map } : {}), flags: [] }
+  return { owner, ...(user.uid === 0 ? { rootOf: map } : {}), flags: [] }
 }
 
 /** Manages the ownership and permissions of an app's data directory (FLEET_DATA). */

@@ -1,6 +1,5 @@
 import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import pLimit from 'p-limit'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Check, CheckShell } from '../checks/health.ts'
 import type { DataOwners } from '../data/data-owners.ts'
@@ -18,7 +17,7 @@ import { findEngine, probeEngine } from './find-engine.ts'
 import { programArguments, settingFlags } from './flags.ts'
 import { imageChecks } from './healthcheck.ts'
 import { assertSupported } from './host-support.ts'
-import { assertNoDataHidden, fillVolume, imageMounts } from './image-volumes.ts'
+import { assertNoDataHidden, imageMounts } from './image-volumes.ts'
 import { EngineImages } from './images.ts'
 import { readLayout } from './layout.ts'
 import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
@@ -29,6 +28,7 @@ import { assertCanJoinNetwork, ensureNetwork, networkFlags, pruneNetworks } from
 import { assertConsent } from './powers.ts'
 import { ContainerProbes, START_CHECK } from './probes.ts'
 import { stopCommandOf } from './stop-command.ts'
+import { AppStorage, type StorageUser } from './storage.ts'
 
 /**
  * Files that podman's monitor (conmon) creates in its working directory, which is the slot. Drift scans ignore them.
@@ -53,8 +53,8 @@ export class ContainerRuntime implements Runtime {
   private readonly data: AppData
   private readonly images: EngineImages
   private readonly anonymous: AnonymousVolumes
-  /** The app's containers share its volumes, so only one at a time may fill them. */
-  private readonly oneFill = pLimit(1)
+  private readonly storage: AppStorage
+  private readonly running = new Set<string>()
   private found: Engine | undefined
 
   constructor(private readonly init: RuntimeInit) {
@@ -64,6 +64,8 @@ export class ContainerRuntime implements Runtime {
     this.directory = join(directory, 'container')
     this.data = new AppData(host.dataDirectory(layer), join(this.directory, 'data-owner'))
     this.name = name
+    const areImageVolumesHeld = (): boolean => this.anonymous.areHeld
+    this.storage = new AppStorage({ ...init, records: this.directory, scratch: `${name}-copy`, areImageVolumesHeld })
     this.main = {
       blue: this.container({ name, directory: this.directory, isMain: true }),
       green: this.container({ name: `${name}-green`, directory: join(this.directory, 'green'), isMain: true }),
@@ -76,15 +78,25 @@ export class ContainerRuntime implements Runtime {
     const { mounts } = this.plan(workload)
     await checkSources(mounts, this.data.path)
     await assertNoDataHidden(mounts, this.data.path)
-    await this.ownersFor(workload)?.verifyVolumes(this.hostVolumes(workload))
+    await this.storage.verify(mounts)
+    await this.ownersFor(workload)?.verifyVolumes(this.hostPaths(workload))
     this.found = await findEngine(await this.lastEngine())
     if (workload.run.network === 'private' && workload.run.networkMode !== 'none') assertCanJoinNetwork(this.found)
     await assertSupported(this.found, workload.run)
   }
 
+  async verifyChange(current: Workload, next: Workload): Promise<void> {
+    const mountsOf = ({ run }: Workload): Mount[] => this.mountsOf({ run, fromRelease: false })
+    if (next.run.sharedVolumes !== undefined) await this.storage.shared.verifyChange(mountsOf(current), mountsOf(next))
+  }
+
   hostVolumes(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
-    const { mounts } = this.plan(workload)
-    return mounts.filter(({ kind, options }) => kind === 'host' && !options.includes('ro')).map(({ source }) => source)
+    const shared = this.mountsOf(workload).flatMap(({ shared }) => shared?.data.volume(shared.name) ?? [])
+    return [...this.hostPaths(workload), ...new Set(shared)]
+  }
+
+  restoreFiles(instance: ProgramInstance): Promise<boolean> {
+    return this.storage.restore(instance, () => this.storageUser(instance))
   }
 
   async limitProblem({ resources }: RunSettings): Promise<string | undefined> {
@@ -108,6 +120,7 @@ export class ContainerRuntime implements Runtime {
         `layer ${this.init.layer} runs containers, but image ${image.slice(0, 12)} is of kind "${kind}"; use a container image`,
       )
     await this.images.stage(await this.engine(), image, slot, signal)
+    await this.storage.copies.prune().catch(error => this.warnOfLeftovers(error))
   }
 
   /** Checks that the new container can start, so that problems are found before the old container is stopped. */
@@ -118,6 +131,7 @@ export class ContainerRuntime implements Runtime {
     const image = await this.loaded(instance)
     settingFlags(image, instance, await this.main.blue.userOf(image, instance.run))
     programArguments(image, instance.run)
+    await this.storage.stage(await this.storageUser(instance))
   }
 
   async dataOwner(instance: ProgramInstance): Promise<number | undefined> {
@@ -126,6 +140,7 @@ export class ContainerRuntime implements Runtime {
   }
 
   async adopt(instance: ProgramInstance): Promise<void> {
+    this.running.add(this.main[instance.colour ?? 'blue'].name)
     const kept = imageMounts((await readLayout(instance.slot)).volumes, this.plan(instance).mounts)
     const targets = kept.map(({ target }) => target)
     if (instance.colour !== 'green') await this.anonymous.hold(await this.engine(), targets)
@@ -157,6 +172,7 @@ export class ContainerRuntime implements Runtime {
    */
   oneOff(id: string, directory: string, isMain = false): OneOff {
     const container = this.container({ name: `${this.name}-run-${id}`, directory, isMain })
+    this.running.add(container.name)
     return {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
@@ -208,6 +224,7 @@ export class ContainerRuntime implements Runtime {
   }
 
   async unload(image: Digest): Promise<void> {
+    await this.storage.copies.prune().catch(error => this.warnOfLeftovers(error))
     const engine = await this.engineIfAny()
     if (engine === undefined) return
     await this.images.unload(engine, image)
@@ -259,24 +276,38 @@ export class ContainerRuntime implements Runtime {
   }
 
   private async claimVolumes(instance: ProgramInstance): Promise<void> {
-    await this.ownersFor(instance)?.claimVolumes(this.hostVolumes(instance))
+    await this.ownersFor(instance)?.claimVolumes(this.hostPaths(instance))
   }
 
   private container(init: Pick<ContainerInit, 'name' | 'directory' | 'isMain'>): Container {
-    const imageVolumes: ContainerInit['imageVolumes'] = async (host, volumes, mounts) => {
-      // A one-off command must not create a volume whose data is still with the main container.
-      const kept = this.anonymous.areHeld ? [] : imageMounts(volumes, mounts)
-      for (const { target } of kept) await this.oneFill(fillVolume, { ...host, scratch: `${this.name}-copy` }, target)
-      return kept
+    return new Container({ ...init, data: this.data, storage: this.storage, running: this.running })
+  }
+
+  private async storageUser(instance: ProgramInstance): Promise<StorageUser> {
+    const image = await this.loaded(instance)
+    return {
+      image,
+      instance,
+      user: await this.main.blue.userOf(image, instance.run),
+      mounts: this.plan(instance).mounts,
     }
-    return new Container({ ...init, data: this.data, imageVolumes })
+  }
+
+  private mountsOf(workload: Pick<Workload, 'run' | 'fromRelease'>): Mount[] {
+    return this.storage.shared.assign(planMounts(workload, this.data.path, this.init.host.releaseUsers), workload.run)
+  }
+
+  /** The paths of the host that the container may write to. */
+  private hostPaths(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
+    const { mounts } = this.plan(workload)
+    return mounts.filter(({ kind, options }) => kind === 'host' && !options.includes('ro')).map(({ source }) => source)
   }
 
   /** Computes the mounts and port flags. It validates them again, since expanding variables can make them invalid. */
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
     assertConsent(workload, this.init.host.releaseUsers)
-    const mounts = planMounts(workload, this.data.path, this.init.host.releaseUsers)
+    const mounts = this.mountsOf(workload)
     if (workload.run.ingress !== undefined) {
       const { path } = this.init.host.ingress
       mounts.push({ kind: 'daemon', source: path, target: path, options: ['ro'] })

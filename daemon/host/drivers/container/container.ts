@@ -8,10 +8,11 @@ import { type AppData, accessFor } from './access.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 import { containerEnvironment } from './environment.ts'
 import { programArguments, settingFlags } from './flags.ts'
-import type { VolumeHost } from './image-volumes.ts'
 import type { LayoutImage } from './layout.ts'
 import { countMemoryKills } from './limits.ts'
+import { MemoryFiles } from './memory-files.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
+import type { AppStorage } from './storage.ts'
 import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
 import { workingDirFlags } from './working-dir.ts'
@@ -32,12 +33,9 @@ export interface ContainerInit {
   readonly data: AppData
   /** True for the app's main container, the only one that may change the ownership of the app's data. */
   readonly isMain: boolean
-  /** Creates the volumes for those of the image's `volumes` that are not in `mounts`, and returns their mounts. */
-  imageVolumes(
-    host: Omit<VolumeHost, 'scratch'>,
-    volumes: readonly string[],
-    mounts: readonly Mount[],
-  ): Promise<Mount[]>
+  readonly storage: AppStorage
+  /** The names of the app's containers that may be running. */
+  readonly running: Set<string>
 }
 
 /** Manages one named container of an app, and the container's files on the host. */
@@ -46,6 +44,7 @@ export class Container {
   private readonly envFile: string
   private readonly scratch: string
   private readonly pins: VolumePins
+  private readonly memory: MemoryFiles
   /** Serializes user lookups, because they all create a temporary container with the same name. */
   private readonly oneLookup = pLimit(1)
   private user: { readonly key: string; readonly ids: ContainerUser } | undefined
@@ -56,6 +55,7 @@ export class Container {
     this.envFile = join(init.directory, 'env')
     this.scratch = join(init.directory, 'scratch')
     this.pins = new VolumePins(init.name)
+    this.memory = new MemoryFiles(init.name)
   }
 
   /** Resolves the container's user to a uid and gid. Throws `refused` if the image has no such user. */
@@ -76,7 +76,7 @@ export class Container {
   ): Promise<Invocation> {
     const { engine } = image
     const { run } = instance
-    const { directory, data, isMain, imageVolumes } = this.init
+    const { directory, data, isMain, storage, running } = this.init
     // Remove any leftover container, which keeps running if the engine's client crashes.
     await removeContainer(engine, this.name, run.stopTimeout)
     const environment = containerEnvironment(instance)
@@ -85,8 +85,9 @@ export class Container {
     await mkdir(directory, { recursive: true, mode: 0o700 })
     await writeIfChanged(this.envFile, environment.file)
     const realData = await (isMain ? data.takeOver(access) : data.share(access))
-    const host = { engine, image: image.name, data: realData, access, user }
-    const kept = await imageVolumes(host, image.layout.volumes, mounts)
+    await this.memory.clear()
+    const prepared = await storage.prepare({ image, instance, user, mounts }, this.memory, isMain)
+    const isAlone = running.add(this.name).size === 1
     const flags = [
       `--name=${this.name}`,
       ...settingFlags(image, instance, user),
@@ -94,11 +95,7 @@ export class Container {
       ...environment.flags,
       ...(await workingDirFlags(image, run, mounts, `${this.name}-workdir`)),
       ...access.flags,
-      ...(await prepareMounts(
-        [...mounts, ...kept],
-        { data: realData, scratch: this.scratch, pins: this.pins },
-        access,
-      )),
+      ...(await prepareMounts(prepared, { data: realData, scratch: this.scratch, pins: this.pins, isAlone }, access)),
       ...moreFlags,
     ]
     this.memoryKillsBefore = countMemoryKills()
@@ -121,8 +118,10 @@ export class Container {
     return code === KILLED_EXIT_CODE && countMemoryKills() > this.memoryKillsBefore
   }
 
-  /** Deletes the container's env file and scratch space. */
+  /** Deletes the container's env file, secret files and scratch space. Call once it has been removed. */
   async deleteFiles(): Promise<void> {
+    this.init.running.delete(this.name)
+    await this.memory.clear()
     await rm(this.envFile, { force: true })
     await clearScratch(this.scratch)
   }

@@ -10,15 +10,15 @@ import tar from 'tar-stream'
 import { FleetError, sha256 } from '../../../../protocol/index.ts'
 import { openBeneath } from '../../../../rollout/index.ts'
 import { environmentWith } from '../../../base/environment.ts'
-import { contentsOf } from '../data/disk.ts'
+import { contentsOf, eraseEntry } from '../data/disk.ts'
 import type { Access } from './access.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
-import { clean, type Mount, openOrCreate } from './mounts.ts'
+import { clean, isWithin, type Mount, notADirectory, openOrCreate } from './mounts.ts'
 import type { ContainerUser } from './user.ts'
 
 /** The subdirectory of FLEET_DATA that holds these volumes. */
 const DIRECTORY = 'image-volumes'
-/** Where the temporary container has FLEET_DATA. */
+/** Where the temporary container has the directory with the volumes. */
 const DATA_MOUNT = '/.fleetd-data'
 const COPY_TIMEOUT_MS = 3_600_000
 const MAX_VOLUMES = 64
@@ -45,9 +45,10 @@ export function imageMounts(volumes: readonly string[], mounts: readonly Mount[]
 
 /** Throws `refused` if a new volume would take the place of the data that was kept for the same path. */
 export async function assertNoDataHidden(mounts: readonly Mount[], data: string): Promise<void> {
-  for (const { kind, source, target } of mounts) {
+  for (const { kind, source, target, shared } of mounts) {
     const kept = join(data, sourceOf(target))
-    if (kind !== 'data' || existsSync(join(data, source)) || (await contentsOf(kept)) === 'none') continue
+    const exists = [data, shared?.data.path ?? data].some(root => existsSync(join(root, source)))
+    if (kind !== 'data' || exists || (await contentsOf(kept)) === 'none') continue
     throw new FleetError(
       'refused',
       `the volume for ${target} is empty, and the app's data is in ${kept}; ` +
@@ -61,11 +62,13 @@ export interface VolumeHost {
   readonly image: string
   /** A name for a temporary container, which is never started. */
   readonly scratch: string
-  /** The real path of FLEET_DATA. */
+  /** The real path of FLEET_DATA, or of the directory with a stack's volumes. */
   readonly data: string
   readonly access: Access
   /** Owns a volume whose path is not in the image. The default is root. */
   readonly user?: ContainerUser
+  /** Whether that user owns the volume's own directory in any case. */
+  readonly isForUser?: boolean
 }
 
 /** A directory of the tar archive that a command prints. */
@@ -75,39 +78,66 @@ export interface VolumeContent {
   readonly change?: (header: tar.Header) => tar.Header
 }
 
-/**
- * Creates the volume for `target` unless it exists, by default from the image's files at that path. The engine writes
- * them, because it keeps their owners under any id mapping, and follows no link out of the container.
- */
+/** Creates the volume for the image's VOLUME `target` unless it exists, by default from the image's files at that path. */
 export async function fillVolume(host: VolumeHost, target: string, content?: VolumeContent): Promise<void> {
+  if (openBeneath(host.data, sourceOf(target))?.use(() => true)) return
+  await createVolume(host, sourceOf(target), content ?? target)
+}
+
+/** Creates the directory `path` below `host.data` in one step. `from` is a directory of the image, or other content. */
+export async function createVolume(host: VolumeHost, path: string, from: string | VolumeContent): Promise<void> {
+  const { dir, base } = posix.parse(path)
+  const partial = `.${base.slice(0, 200)}.partial`
+  const parent = openOrCreate(host.data, dir, 0o755, host.access.owner)
+  try {
+    if (parent?.info.isDirectory() !== true) throw notADirectory(join(host.data, path))
+    // A daemon that is not root may be unable to delete what a crash has left. The copy then overwrites that.
+    await eraseEntry(parent, partial).catch(() => undefined)
+    await copyFromImage(host, from, posix.join(dir, partial))
+    renameSync(parent.entry(partial), parent.entry(base))
+  } finally {
+    parent?.close()
+  }
+}
+
+/**
+ * Copies a directory to `path` below `host.data`. The engine writes the files, because it keeps their owners under any
+ * id mapping, and follows no link out of the container.
+ */
+export async function copyFromImage(host: VolumeHost, from: string | VolumeContent, path: string): Promise<void> {
   const { engine, image, scratch, data, access } = host
-  if (openBeneath(data, sourceOf(target))?.use(() => true)) return
-  openOrCreate(data, DIRECTORY, 0o755, access.owner)?.close()
-  const partial = `.${nameOf(target)}.partial`
   const flags = ['--pull=never', '--network=none', '--entrypoint=/none', `--volume=${data}:${DATA_MOUNT}:z`]
   // Docker locks a container while it copies into it, so the files come from a second one.
   const source = `${scratch}-source`
-  const names = content === undefined ? [scratch, source] : [scratch]
+  const names = typeof from === 'string' ? [scratch, source] : [scratch]
   try {
     for (const name of names) {
       await removeContainer(engine, name, 0)
       await call(engine, ['create', `--name=${name}`, ...flags, ...access.flags, image], { timeoutMs: COPY_TIMEOUT_MS })
     }
     // Not `cp`, which under podman gives every file to the container's user.
-    await copyIn(host, content ?? { command: [engine.name, 'export', source], directory: target }, partial)
+    await copyIn(
+      host,
+      typeof from === 'string' ? { command: [engine.name, 'export', source], directory: from } : from,
+      path,
+    )
   } finally {
     for (const name of names) await removeContainer(engine, name, 0)
   }
-  openBeneath(data, DIRECTORY)?.use(parent => renameSync(parent.entry(partial), parent.entry(nameOf(target))))
 }
 
-async function copyIn({ engine, scratch, user }: VolumeHost, content: VolumeContent, name: string): Promise<void> {
+async function copyIn(
+  { engine, scratch, user, isForUser }: VolumeHost,
+  content: VolumeContent,
+  path: string,
+): Promise<void> {
+  const { dir, base: name } = posix.parse(path)
   const pack = tar.pack()
   pack.entry({ name, type: 'directory', mode: 0o755, ...user })
   const fill = async (): Promise<void> => {
     let directory: string | undefined = content.directory
     for (let links = 0; directory !== undefined && links <= MAX_LINKS; links++)
-      directory = await repack({ ...content, directory }, pack, name)
+      directory = await repack({ ...content, directory }, pack, name, isForUser ? user : undefined)
     pack.finalize()
   }
   const keepOwners = engine.name === 'podman' ? ['--archive=false'] : []
@@ -115,7 +145,7 @@ async function copyIn({ engine, scratch, user }: VolumeHost, content: VolumeCont
   try {
     await Promise.all([
       fill(),
-      call(engine, ['cp', ...keepOwners, '-', `${scratch}:${DATA_MOUNT}/${DIRECTORY}`], options),
+      call(engine, ['cp', ...keepOwners, '-', `${scratch}:${posix.join(DATA_MOUNT, dir)}`], options),
     ])
   } finally {
     pack.destroy()
@@ -123,7 +153,12 @@ async function copyIn({ engine, scratch, user }: VolumeHost, content: VolumeCont
 }
 
 /** Adds a directory to `pack` under `name`. If its path leads through a link, returns the path to try instead. */
-async function repack(content: VolumeContent, pack: tar.Pack, name: string): Promise<string | undefined> {
+async function repack(
+  content: VolumeContent,
+  pack: tar.Pack,
+  name: string,
+  owner?: ContainerUser,
+): Promise<string | undefined> {
   const { command, directory, change = header => header } = content
   const options = { cwd: '/', env: environmentWith({}), timeout: COPY_TIMEOUT_MS }
   const child = spawn('/bin/sh', ['-c', THROUGH_PIPE, 'sh', ...command], {
@@ -144,7 +179,7 @@ async function repack(content: VolumeContent, pack: tar.Pack, name: string): Pro
       const header = linked === undefined ? moved(change(entry.header), directory, name) : undefined
       if (header?.type === 'file') await pipeline(entry, pack.entry(header) as NodeJS.WritableStream)
       else {
-        if (header !== undefined) pack.entry(header)
+        if (header !== undefined) pack.entry(header.name === name ? { ...header, ...owner } : header)
         entry.resume()
       }
     }
@@ -152,8 +187,6 @@ async function repack(content: VolumeContent, pack: tar.Pack, name: string): Pro
   await Promise.all([copy(), exited]).finally(() => child.stdout.destroy())
   return linked
 }
-
-const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(posix.join(directory, '/'))
 
 /** Moves an entry from the directory `from` to `to`. Drops the entries of other directories, and devices. */
 function moved(header: tar.Header, from: string, to: string): Parameters<tar.Pack['entry']>[0] | undefined {

@@ -1,12 +1,21 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import type { Readable } from 'node:stream'
 import type { Logger } from 'pino'
-import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { type Digest, FleetError, sha256 } from '../../../../protocol/index.ts'
+import { exclusively } from '../../../base/serial-queue.ts'
+import { untilAborted } from '../../../base/time-limit.ts'
 import { call, type Engine, succeeds } from './engine.ts'
 import { type LayoutImage, readLayout, savedArchive } from './layout.ts'
 
 const LOAD_TIMEOUT_MS = 3_600_000
+
+/**
+ * The latest name under which any app has had each image, by its id. Docker's containerd store does not find an image by
+ * that id.
+ */
+const knownNames = new Map<string, string>()
 
 /** The images that one fleetd layer has loaded into the container engine. */
 export class EngineImages {
@@ -25,10 +34,31 @@ export class EngineImages {
   /** Loads the image into the container engine, unless it is already loaded. */
   async ensure(engine: Engine, image: Digest, slot: string, signal?: AbortSignal): Promise<LayoutImage> {
     const layout = await readLayout(slot)
-    if (await this.has(engine, image)) return layout
-    const stdin = savedArchive(slot, layout, this.nameOf(image))
+    // Hash the configuration, since its file's name is only what the release claims.
+    const id = `sha256:${sha256(await readFile(join(slot, layout.config)))}`
+    if (!(await this.has(engine, image))) {
+      const loading = exclusively(id, async () => {
+        if (!(await this.tagExisting(engine, image, id)))
+          await this.load(engine, image, savedArchive(slot, layout, this.nameOf(image)), signal)
+        knownNames.set(id, this.nameOf(image))
+      })
+      await (signal === undefined ? loading : untilAborted(loading, signal))
+    }
+    knownNames.set(id, this.nameOf(image))
+    return layout
+  }
+
+  /** Names an image that the engine has from another release or app, which differs only in its files or settings. */
+  private async tagExisting(engine: Engine, image: Digest, id: string): Promise<boolean> {
+    for (const existing of [id, knownNames.get(id) ?? []].flat())
+      if ((await succeeds(call(engine, ['tag', existing, this.nameOf(image)]))) && (await this.has(engine, image)))
+        return true
+    return false
+  }
+
+  private async load(engine: Engine, image: Digest, stdin: Readable, signal?: AbortSignal): Promise<void> {
     const said = await call(engine, ['load', '--quiet'], { stdin, signal, timeoutMs: LOAD_TIMEOUT_MS })
-    if (await this.has(engine, image)) return layout
+    if (await this.has(engine, image)) return
     throw new FleetError('unavailable', `${engine.name} did not load the image: ${said.toString().trim().slice(-500)}`)
   }
 
@@ -59,6 +89,7 @@ export class EngineImages {
   private async remove(engine: Engine, image: string): Promise<void> {
     try {
       if (await this.has(engine, image)) await call(engine, ['rmi', this.nameOf(image)])
+      for (const [id, name] of knownNames) if (name === this.nameOf(image)) knownNames.delete(id)
       for (const [slot, held] of await this.recorded()) if (held === image) await rm(this.recordOf(slot))
     } catch (error) {
       this.log.warn({ err: error, image }, 'cannot remove a container image from the engine')

@@ -1,27 +1,50 @@
-import { lstat, mkdir } from 'node:fs/promises'
+import { closeSync, futimesSync, openSync } from 'node:fs'
+import { lstat, mkdir, realpath, stat } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { FleetError, settings } from '../../../../protocol/index.ts'
 import { erase, openBeneath, type PathHandle } from '../../../../rollout/index.ts'
+import { projectFileTime } from '../data/disk.ts'
+import type { StackData } from '../data/stack-data.ts'
 import { makeDirectory } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Access, setMode } from './access.ts'
 import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 
-/** The subdirectory of FLEET_DATA that holds named volumes. */
-const VOLUMES = 'volumes'
+/** The subdirectory of FLEET_DATA, or of a stack's directory, that holds named volumes. */
+export const VOLUMES = 'volumes'
+
+export interface SharedVolume {
+  readonly stack: string
+  readonly name: string
+  readonly data: StackData
+}
 
 /**
- * A container mount. `source` is relative to FLEET_DATA for kind `data`. It is absolute for `host` and for `daemon`, a
- * directory that fleetd provides. Otherwise it is empty.
+ * A container mount. For kind `data`, `source` is relative to FLEET_DATA, or to the stack's directory if the volume is
+ * `shared`. It is absolute for `host`, for `daemon`, a directory that fleetd provides, and for a `file` that has been
+ * written. Otherwise it is empty.
  */
 export interface Mount {
-  readonly kind: 'data' | 'host' | 'daemon' | 'scratch' | 'anonymous'
+  readonly kind: 'data' | 'host' | 'daemon' | 'file' | 'scratch' | 'anonymous' | 'tmpfs'
   readonly source: string
   readonly target: string
   readonly options: readonly string[]
+  /** Whether a new named volume gets the image's files. */
+  readonly isFilled?: boolean
+  readonly shared?: SharedVolume
+  /** The entry of `run.files` that provides the content. */
+  readonly file?: settings.MountedFile
 }
 
 export const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
+
+export const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(posix.join(directory, '/'))
+
+/** The named volume that a mount is, or is a part of. */
+export function volumeNameOf({ kind, source }: Mount): string | undefined {
+  const [, directory, name] = source.split('/')
+  return kind === 'data' && directory === VOLUMES ? name : undefined
+}
 
 /** Lists the container's mounts, including FLEET_DATA. Throws `refused` for a mount that this host does not allow. */
 export function planMounts(
@@ -33,6 +56,10 @@ export function planMounts(
     { kind: 'data', source: '', target: clean(data), options: [] },
     ...run.volumes.map(volume => mountOf(volume, clean(data))),
     ...run.writable.map((path): Mount => ({ kind: 'scratch', source: '', target: clean(path), options: [] })),
+    ...(run.files ?? []).map(fileMountOf),
+    ...(run.tmpfs ?? []).map(
+      (each): Mount => ({ kind: 'tmpfs', source: '', target: clean(each.split(':')[0]!), options: [] }),
+    ),
   ]
   const targets = new Set<string>()
   for (const { kind, source, target } of mounts) {
@@ -40,7 +67,7 @@ export function planMounts(
     if (targets.has(target))
       throw new FleetError(
         'refused',
-        `${target} is mounted twice in the container; list it only once in "volumes" and "writable"`,
+        `${target} is mounted twice in the container; list it only once in "volumes", "files", "tmpfs" and "writable"`,
       )
     targets.add(target)
     if (kind === 'host' && fromRelease && releaseUsers?.includes('root') !== true)
@@ -62,12 +89,19 @@ function mountOf(volume: string, data: string): Mount {
   if (problem !== undefined)
     throw new FleetError('refused', `cannot mount volume ${JSON.stringify(volume)} on this host: ${problem}`)
   const { source, ...rest } = settings.splitVolume(volume)
-  const mount = { target: clean(rest.target), options: rest.options.filter(option => /^(ro|z|Z)$/.test(option)) }
+  const options = rest.options.filter(option => /^(ro|z|Z)$/.test(option))
+  const mount = { target: clean(rest.target), options, isFilled: !rest.options.includes('nocopy') }
   if (source === undefined) return { ...mount, kind: 'anonymous', source: '' }
   const path = source.startsWith('/') ? clean(source) : posix.join(data, source.startsWith('.') ? '' : VOLUMES, source)
   return `${path}/`.startsWith(`${data}/`)
-    ? { ...mount, kind: 'data', source: path.slice(data.length) }
+    ? { ...mount, kind: 'data', source: clean(path).slice(data.length) }
     : { ...mount, kind: 'host', source: path }
+}
+
+function fileMountOf(file: settings.MountedFile): Mount {
+  const target = clean(settings.targetOf(file))
+  if (file.volume === undefined) return { kind: 'file', source: '', target, options: ['ro'], file }
+  return { kind: 'data', source: `/${VOLUMES}/${file.volume}`, target, options: file.readOnly ? ['ro'] : [], file }
 }
 
 interface MountPlaces {
@@ -76,21 +110,32 @@ interface MountPlaces {
   /** A directory that only the daemon can enter, for `writable` paths. */
   readonly scratch: string
   readonly pins: VolumePins
+  /** Whether no other container of the app may be running. One that is root can change anything in FLEET_DATA. */
+  readonly isAlone: boolean
 }
 
 /** Throws `refused` if a host path is missing, or if a volume's path contains a symlink. Changes nothing. */
 export async function checkSources(mounts: readonly Mount[], data: string): Promise<void> {
-  for (const { kind, source } of mounts) {
+  for (const mount of mounts) {
+    const { kind, source, shared } = mount
     if (kind === 'host' && settings.variablesIn(source).length === 0)
       await lstat(source).catch((error: NodeJS.ErrnoException) => {
         if (error.code === 'ENOENT')
           throw new FleetError('refused', `cannot mount ${source}: the path does not exist on this host; create it`)
       })
-    for (const path of kind === 'data' ? stepsTo(data, source) : [])
+    for (const path of kind === 'data' ? stepsTo(shared?.data.path ?? data, source) : [])
       if ((await lstat(path).catch(() => undefined))?.isSymbolicLink())
         throw new FleetError('refused', `cannot mount through the symbolic link ${path}; replace it with a directory`)
+    if (isInsideShared(mount) && !canPinVolumes())
+      throw new FleetError(
+        'refused',
+        `cannot mount a part of the shared volume ${shared!.name}: another app could replace it with a link, and this fleetd cannot make the mounts that prevent that; mount the whole volume`,
+      )
   }
 }
+
+const isInsideShared = ({ shared, source }: Mount): boolean =>
+  shared !== undefined && source !== `/${VOLUMES}/${shared.name}`
 
 const stepsTo = (data: string, source: string): string[] =>
   source
@@ -107,41 +152,72 @@ export async function prepareMounts(mounts: readonly Mount[], places: MountPlace
   await clearScratch(places.scratch)
   await places.pins.release()
   const flags: string[] = []
-  for (const [position, { kind, source, target, options }] of mounts.entries()) {
+  for (const [position, mount] of mounts.entries()) {
+    const { kind, source, target, options } = mount
     let path = source
-    if (kind === 'data') path = await prepareVolume(`${position}`, source, places, access)
+    if (kind === 'data') path = await prepareVolume(`${position}`, mount, places, access)
     if (kind === 'scratch') path = await prepareScratch(`${position}`, places.scratch)
     // `z` lets the container use our directories under SELinux, and does nothing elsewhere.
     const all = kind === 'host' ? options : [...options.filter(option => option === 'ro'), 'z']
-    flags.push(`--volume=${kind === 'anonymous' ? target : [path, target, all.join(',')].filter(Boolean).join(':')}`)
+    const volume = kind === 'anonymous' ? target : [path, target, all.join(',')].filter(Boolean).join(':')
+    if (kind !== 'tmpfs') flags.push(`--volume=${volume}`)
   }
+  for (const mount of mounts) await createMountPoint(mount, mounts, places.data, access)
   return flags
 }
 
-/** Creates a volume's directory, and returns the path to mount. An app cannot redirect that path with a symlink. */
-async function prepareVolume(
-  name: string,
-  source: string,
-  { data, pins }: MountPlaces,
-  access: Access,
-): Promise<string> {
-  const path = join(data, source)
-  const volume = openOrCreate(data, source, (access.mode ?? 0o755) & 0o777, access.owner)
+/** Returns a real path that no app can redirect, and the mount's path below it. */
+const locate = async ({ kind, source, shared }: Mount, data: string): Promise<[root: string, path: string]> =>
+  kind === 'data' ? [shared === undefined ? data : await realpath(shared.data.path), source] : [source, '']
+
+/**
+ * Creates the place of a mount that is inside another. Docker cannot do so in a read-only one, and in a volume the empty
+ * file that an engine leaves would count as data.
+ */
+async function createMountPoint(mount: Mount, all: readonly Mount[], data: string, { owner }: Access): Promise<void> {
+  const [outer] = all
+    .filter(each => each !== mount && isWithin(mount.target, each.target))
+    .sort((a, b) => b.target.length - a.target.length)
+  if (outer === undefined || outer.source === '' || (outer.kind !== 'file' && outer.kind !== 'data')) return
+  const isFile = (await stat(join(...(await locate(mount, data)))).catch(() => undefined))?.isDirectory() === false
+  const [root, path] = await locate(outer, data)
+  const { dir, base } = posix.parse(posix.join(path, posix.relative(outer.target, mount.target)))
   try {
-    if (volume === undefined || volume.info.isSymbolicLink())
-      throw new FleetError(
-        'refused',
-        `cannot mount ${path}: part of the path is a file or a symbolic link; replace that part with a directory`,
-      )
+    openOrCreate(root, dir, 0o755, owner)?.use(parent => {
+      if (!isFile) return makeDirectory(parent, base, 0o755, owner)
+      const file = openSync(parent.entry(base), 'wx', 0o644)
+      futimesSync(file, projectFileTime(), projectFileTime())
+      closeSync(file)
+    })
+  } catch {
+    // It exists, or is behind a link that only the engine can follow safely. The engine reports any other fault.
+  }
+}
+
+/** Creates a volume's directory, and returns the path to mount. An app cannot redirect that path with a symlink. */
+async function prepareVolume(name: string, mount: Mount, places: MountPlaces, access: Access): Promise<string> {
+  const [root, source] = await locate(mount, places.data)
+  const path = join(root, source)
+  const volume = openOrCreate(root, source, (access.mode ?? 0o755) & 0o777, access.owner)
+  try {
+    if (volume === undefined || volume.info.isSymbolicLink()) throw notADirectory(path)
     // Reset the mode, because an earlier container that ran as root may have restricted it.
     if (access.mode !== undefined && volume.info.isDirectory() && volume.info.uid === process.geteuid?.())
       await setMode(volume.path, access.mode)
-    const parents = [data, ...stepsTo(data, source)].slice(0, -1)
-    return (await onlyRootChanges(parents)) || !canPinVolumes() ? path : await pins.add(name, path, volume)
+    const parents = [root, ...stepsTo(root, source)].slice(0, -1)
+    const isExposed = mount.shared === undefined ? !places.isAlone && source !== '' : isInsideShared(mount)
+    const isSafe = !isExposed && (await onlyRootChanges(parents))
+    return isSafe || !canPinVolumes() ? path : await places.pins.add(name, path, volume)
   } finally {
     volume?.close()
   }
 }
+
+export const notADirectory = (path: string): FleetError =>
+  new FleetError(
+    'refused',
+    `cannot mount ${path}: part of the path is a file or a symbolic link; replace that part with a directory`,
+  )
 
 /**
  * True if only root can write to these directories. The caller must list parents before their children, so that no

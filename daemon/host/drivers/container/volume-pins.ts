@@ -63,14 +63,17 @@ const THROUGH_SYSTEMD = [
 
 const hasSystemd = (): boolean => existsSync('/run/systemd/system')
 
+const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')
+
+/** A bind-mounted engine socket means that fleetd runs in a container, whose mounts the engine cannot see. */
+export const seesOtherMountsThanEngine = (): boolean => /\/(docker|podman)\.sock /.test(own('mountinfo'))
+
 /**
  * Whether this daemon can create bind mounts that the container engine sees. It does not try a test mount, because an
  * app could make the test fail and so disable the protection against symlink races.
  */
 export function canPinVolumes(): boolean {
-  const own = (file: string): string => readFileSync(`/proc/self/${file}`, 'latin1')
-  // A bind-mounted engine socket means that fleetd runs in a container, whose mounts the engine cannot see.
-  if (!isRoot() || /\/(docker|podman)\.sock /.test(own('mountinfo'))) return false
+  if (!isRoot() || seesOtherMountsThanEngine()) return false
   return hasSystemd() || (BigInt(`0x${/^CapEff:\s*(\w+)/m.exec(own('status'))![1]}`) & CAP_SYS_ADMIN) !== 0n
 }
 

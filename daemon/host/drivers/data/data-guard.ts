@@ -1,18 +1,30 @@
-import { join, relative, resolve } from 'node:path'
+import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { fields, type LayerData } from '../../../../protocol/index.ts'
 import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
-import { contentsOf, createdAt, directoryId, isBelow, mountOf, readMounts, resolved } from './disk.ts'
+import {
+  type Contents,
+  contentsOf,
+  createdAt,
+  directoryId,
+  isBelow,
+  mountOf,
+  readMounts,
+  resolved,
+  volumeContents,
+} from './disk.ts'
 
 const FILE = 'data.json'
 /** Once a layer has visible data, `poll` looks at it again this often. */
 const RECHECK_MS = 30_000
+/** So does a search that took this long, as one through many untouched files of the project does. */
+const SLOW_SEARCH_MS = 250
 /** File systems whose content does not survive a reboot. */
 const VOLATILE = /^(tmpfs|ramfs|devtmpfs|devpts|proc|sysfs|cgroup2?)$/
 
 const placeSchema = z.object({
-  /** Relative to FLEET_DATA, so that the whole data directory can move. A host volume has its absolute path. */
+  /** Relative to FLEET_DATA, so that the whole data directory can move. A host path is absolute. */
   path: z.string(),
   /** The mount point of the directory's disk, unless the daemon's own state is on that disk too. */
   disk: z.string().optional(),
@@ -46,6 +58,7 @@ export class DataGuard {
   private record: DataRecord | undefined
   private watched: readonly Place[] = []
   private lookedAt = Number.NEGATIVE_INFINITY
+  private searchMs = 0
 
   constructor(private readonly init: DataGuardInit) {
     this.file = join(init.directory, FILE)
@@ -75,13 +88,13 @@ export class DataGuard {
       if (disk !== undefined && !mounts.some(({ point }) => point === disk))
         return `its data is on a disk that is not mounted at ${disk}`
       // If it is still the same directory, the program has deleted its files itself.
-      if ((await directoryId(directory)) !== id && (await contentsOf(directory)) === 'none')
+      if ((await directoryId(directory)) !== id && (await this.contentsAt(path)) === 'none')
         return `${directory} had data, and is now empty or missing`
     }
     return undefined
   }
 
-  /** Starts to watch FLEET_DATA, the disks that are mounted below it, and the host paths in `volumes`. */
+  /** Starts to watch FLEET_DATA, the disks that are mounted below it, and the host paths and shared `volumes`. */
   async watch(volumes: readonly string[]): Promise<void> {
     const mounts = await readMounts()
     const data = await resolved(this.init.data)
@@ -95,7 +108,8 @@ export class DataGuard {
     const places = [placeOf('', data), ...below.map(({ point }) => placeOf(relative(data, point), point))]
     for (const path of volumes) {
       const real = await resolved(path)
-      if (!VOLATILE.test(mountOf(real, mounts)?.type ?? '')) places.push(placeOf(path, real))
+      if (isBelow(path, dirname(this.init.data))) places.push(placeOf(relative(this.init.data, path), real))
+      else if (!VOLATILE.test(mountOf(real, mounts)?.type ?? '')) places.push(placeOf(path, real))
     }
     this.watched = places
     this.lookedAt = Number.NEGATIVE_INFINITY
@@ -103,14 +117,20 @@ export class DataGuard {
 
   /** Looks for data if none is known yet, and otherwise from time to time. Returns whether the record changed. */
   async poll(): Promise<boolean> {
-    const isDue = this.record === undefined || this.record.hidden || performance.now() - this.lookedAt >= RECHECK_MS
-    return isDue && this.watched.length > 0 && this.look()
+    const isKnown = this.record !== undefined && !this.record.hidden
+    const pauseMs = isKnown || this.searchMs > SLOW_SEARCH_MS ? RECHECK_MS : 0
+    return performance.now() - this.lookedAt >= pauseMs && this.watched.length > 0 && this.look()
   }
 
   /** Drops the record, so that the program may start on whatever it finds. Returns whether there was one. */
   forget(): Promise<boolean> {
     this.watched = []
     return this.save(undefined)
+  }
+
+  /** A host path that is a single file is more likely to be a setting or a device than data. */
+  private contentsAt(path: string): Promise<Contents> {
+    return isAbsolute(path) ? contentsOf(path) : volumeContents(resolve(this.init.data, path))
   }
 
   private async look(): Promise<boolean> {
@@ -121,10 +141,11 @@ export class DataGuard {
     let isHidden = true
     for (const place of this.watched) {
       const directory = resolve(this.init.data, place.path)
-      const contents = await contentsOf(directory)
+      const contents = await this.contentsAt(place.path)
       if (contents !== 'none') places.push({ ...place, id: await directoryId(directory) })
       isHidden &&= contents !== 'visible'
     }
+    this.searchMs = performance.now() - this.lookedAt
     const since = this.record?.since ?? (await createdAt(this.init.data))
     const found = { ...this.record, since, hidden: isHidden || undefined, places }
     return this.save(places.length === 0 ? undefined : found)

@@ -5,8 +5,10 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { FleetError, fields, type NodeId, sha256 } from '../../../../protocol/index.ts'
 import { erase, type LocalData } from '../../../../rollout/index.ts'
+import { exclusively } from '../../../base/serial-queue.ts'
 import { APP_DATA, LAYERS, syncDirectory, writeDurably } from '../../../base/state/index.ts'
 import { contentsOf, directoryId, eraseData, readMounts, resolved } from './disk.ts'
+import { possibleStacksOf, StackData, stackDirectoryName } from './stack-data.ts'
 
 // An app's name starts with a letter or digit, so these cannot be the FLEET_DATA of an app.
 const OWNERS = '.owners'
@@ -27,17 +29,19 @@ type Owner = z.infer<typeof ownerSchema>
  * beside its data, so that the record survives the loss of the daemon's state.
  */
 export interface DataOwners {
-  /** Says what this host has for the app in its present group. */
+  /** Says what this host has for the app in its present group, counting the shared volumes that it has used. */
   inspect(app: string): Promise<LocalData>
   /** Says why the app's FLEET_DATA can be neither used nor set aside, if so. Changes nothing. */
   conflict(app: string): Promise<string | undefined>
   /** Makes FLEET_DATA that of the present group, and sets another group's data aside. Throws the `conflict`. */
   claim(app: string): Promise<void>
+  /** Like `claim`, for a stack's shared volumes. The caller holds the stack's directory `exclusively`. */
+  claimStack(stack: string): Promise<void>
   /** Throws `refused` if one of these paths of the host has another group's data. Changes nothing. */
   verifyVolumes(paths: readonly string[]): Promise<void>
   /** Like `verifyVolumes`, and records that the paths are the present group's. */
   claimVolumes(paths: readonly string[]): Promise<void>
-  /** Deletes the present group's data of the app. */
+  /** Deletes the present group's data of the app, and the shared volumes that no other app has used. */
   purge(app: string): Promise<void>
   /** Sets the present group. It becomes the owner of the data that apps have left under an older fleetd. */
   enter(group: string): Promise<void>
@@ -146,44 +150,101 @@ export function createDataOwners({ dataDir, node, fleet: fleetId, log }: DataOwn
     await setOwner(stored, owner).catch(err => log.warn({ err }, `cannot record which group ${stored.path} belongs to`))
   }
 
+  async function inspect(name: string): Promise<LocalData> {
+    const stored = await locate(name)
+    if (stored === undefined) return 'none'
+    const owner = await ownerOf(stored)
+    const isOwn = owner?.node === node && !(await isReplaced(stored, owner))
+    if (await hasFiles(stored)) return isOwn ? 'own' : 'restored'
+    // The app has emptied its directory itself, or keeps its data in a host volume.
+    return isOwn && owner.id !== null ? 'own' : 'none'
+  }
+
+  async function claim(name: string): Promise<void> {
+    const problem = await conflict(name)
+    if (problem !== undefined) throw new FleetError('refused', problem)
+    const stored = inUse(name)
+    const other = await otherOwnerOf(stored)
+    if (other !== undefined && (await hasFiles(stored))) {
+      const to = setAside(name, other.group)
+      await move(stored, to, other)
+      log.warn({ layer: name, event: 'data-set-aside' }, `moved the data of group ${other.group} to ${to.path}`)
+    }
+    const ours = await locate(name)
+    if (ours !== undefined && ours.path !== stored.path) {
+      await erase(stored.path)
+      await move(ours, stored, { ...home()!, node, id: null })
+    }
+    await markAsOurs(stored)
+  }
+
+  async function claimStack(stack: string): Promise<void> {
+    const stored = inUse(stackDirectoryName(stack))
+    // Another group's records of users must not pass for ours.
+    if ((await otherOwnerOf(stored)) !== undefined && !(await hasFiles(stored))) await eraseData(stored.path)
+    await claim(stackDirectoryName(stack))
+  }
+
+  /** Lists the stacks in whose volumes, of any group, an app of this name is recorded as a user. */
+  const stacksOf = (app: string): string[] =>
+    possibleStacksOf(app).filter(stack =>
+      [inUse(stackDirectoryName(stack)), setAside(stackDirectoryName(stack), group ?? '')].some(
+        ({ path }) => new StackData(path).usedBy(app).length > 0,
+      ),
+    )
+
+  /** Says what this host has of each shared volume that the app has used. */
+  async function inspectShared(app: string): Promise<LocalData[]> {
+    const found: LocalData[] = []
+    for (const name of possibleStacksOf(app).map(stackDirectoryName)) {
+      const stored = await locate(name)
+      const owner = stored && (await ownerOf(stored))
+      const stack = stored && new StackData(stored.path)
+      for (const volume of stack?.usedBy(app) ?? []) {
+        const state = await stack!.inspect(volume, app)
+        found.push(state === 'own' && owner?.node !== node ? await inspect(name) : state)
+      }
+      // The stack's directory is gone with its records, so it may have had all that the app stored.
+      const isGone = owner !== undefined && (await isReplaced(stored!, owner)) && !(await hasFiles(stored!))
+      if (isGone && !(await hasFiles(inUse(app)))) found.push('none')
+    }
+    return found
+  }
+
+  async function purge(stored: Stored | undefined): Promise<void> {
+    if (stored === undefined) return
+    await eraseData(stored.path)
+    await rm(stored.ownerFile, { force: true })
+  }
+
   return {
-    conflict,
     verifyVolumes,
+    claimStack,
+    async conflict(app) {
+      const problems = await Promise.all([app, ...stacksOf(app).map(stackDirectoryName)].map(conflict))
+      return problems.find(problem => problem !== undefined)
+    },
     async claimVolumes(paths) {
       await verifyVolumes(paths)
       for (const path of paths) await markAsOurs(await volumeAt(path))
     },
     async inspect(app) {
-      const stored = await locate(app)
-      if (stored === undefined) return 'none'
-      const owner = await ownerOf(stored)
-      const isOwn = owner?.node === node && !(await isReplaced(stored, owner))
-      if (await hasFiles(stored)) return isOwn ? 'own' : 'restored'
-      // The app has emptied its directory itself, or keeps its data in a host volume.
-      return isOwn && owner.id !== null ? 'own' : 'none'
+      const [own, shared] = [await inspect(app), await inspectShared(app)]
+      if (shared.includes('none')) return 'none'
+      return shared.includes('restored') ? 'restored' : own
     },
     async claim(app) {
-      const problem = await conflict(app)
-      if (problem !== undefined) throw new FleetError('refused', problem)
-      const stored = inUse(app)
-      const other = await otherOwnerOf(stored)
-      if (other !== undefined && (await hasFiles(stored))) {
-        const to = setAside(app, other.group)
-        await move(stored, to, other)
-        log.warn({ layer: app, event: 'data-set-aside' }, `moved the data of group ${other.group} to ${to.path}`)
-      }
-      const ours = await locate(app)
-      if (ours !== undefined && ours.path !== stored.path) {
-        await erase(stored.path)
-        await move(ours, stored, { ...home()!, node, id: null })
-      }
-      await markAsOurs(stored)
+      await claim(app)
+      for (const stack of stacksOf(app))
+        await exclusively(inUse(stackDirectoryName(stack)).path, () => claimStack(stack))
     },
     async purge(app) {
-      const stored = await locate(app)
-      if (stored === undefined) return
-      await eraseData(stored.path)
-      await rm(stored.ownerFile, { force: true })
+      for (const name of stacksOf(app).map(stackDirectoryName))
+        await exclusively(inUse(name).path, async () => {
+          const stored = await locate(name)
+          if (stored !== undefined && (await new StackData(stored.path).purge(app))) await purge(stored)
+        })
+      await purge(await locate(app))
     },
     async enter(name) {
       group = name

@@ -1,24 +1,39 @@
 // Looks at an app's data on disk, and deletes it. An app is not trusted, so no link below a data directory is followed.
-import { opendir, readFile, realpath, stat } from 'node:fs/promises'
+import type { Stats } from 'node:fs'
+import { lstat, opendir, readFile, realpath, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Millis, millis } from '../../../../protocol/index.ts'
-import { erase } from '../../../../rollout/index.ts'
+import { erase, type PathHandle } from '../../../../rollout/index.ts'
 
 /** The search for a file stops after this many entries. A larger tree of directories counts as data. */
 const MAX_ENTRIES = 1_000
-const MADE_BY_MKFS = 'lost+found'
+export const MADE_BY_MKFS = 'lost+found'
+/**
+ * The fraction of a second in the modification time of each file that fleetd writes from a release. Any write to the
+ * file changes it, so untouched files are told from data with no list of them. A double holds this value exactly.
+ */
+const PROJECT_FILE_MS = 15.625
+/** A project file allows the search this many more directories. */
+const ENTRIES_PER_PROJECT_FILE = 16
+
+/** The time, in seconds, to give a file that is not the app's data. */
+export const projectFileTime = (): number => Math.floor(Date.now() / 1000) + PROJECT_FILE_MS / 1000
+
+export const isProjectFile = ({ mtimeMs }: Stats): boolean => mtimeMs % 1000 === PROJECT_FILE_MS
 
 /** `hidden`: all files are below names that start with a dot. Many tools leave such files in HOME. */
 export type Contents = 'none' | 'hidden' | 'visible'
 
-/** Whether a directory holds any files. Empty directories, such as unused volumes, do not count. */
+/** Whether a directory holds any files. Empty directories and untouched files of the project do not count. */
 export async function contentsOf(directory: string): Promise<Contents> {
   let left = MAX_ENTRIES
   async function hasFile(path: string, accepts: (name: string) => boolean = () => true): Promise<boolean> {
     try {
       for await (const entry of await opendir(path)) {
         if (entry.name === MADE_BY_MKFS || !accepts(entry.name)) continue
-        if (!entry.isDirectory() || --left < 0 || (await hasFile(join(path, entry.name)))) return true
+        const below = join(path, entry.name)
+        if (entry.isDirectory() ? --left < 0 || (await hasFile(below)) : await isData(below)) return true
+        if (!entry.isDirectory()) left += ENTRIES_PER_PROJECT_FILE
       }
       return false
     } catch (error) {
@@ -29,6 +44,23 @@ export async function contentsOf(directory: string): Promise<Contents> {
   if (await hasFile(directory, name => !name.startsWith('.'))) return 'visible'
   return (await hasFile(directory, name => name.startsWith('.'))) ? 'hidden' : 'none'
 }
+
+const isData = (path: string): Promise<boolean> =>
+  lstat(path).then(
+    info => !isProjectFile(info),
+    () => true,
+  )
+
+/** Like `contentsOf`, for a volume, which may be a single file. */
+export async function volumeContents(path: string): Promise<Contents> {
+  const info = await lstat(path).catch(() => undefined)
+  if (info?.isFile()) return isProjectFile(info) ? 'none' : 'visible'
+  return contentsOf(path)
+}
+
+/** Deletes an entry of a directory whose path an app could redirect. */
+export const eraseEntry = (directory: PathHandle, name: string): Promise<void> =>
+  erase(String(directory.entry(name)).replace('/proc/self/', `/proc/${process.pid}/`))
 
 /** Deletes a data directory. Mount points in it stay behind, empty. */
 export async function eraseData(directory: string): Promise<void> {

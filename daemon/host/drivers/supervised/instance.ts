@@ -191,6 +191,13 @@ export class Instance implements MonitoredProgram {
     if (instance !== undefined) await data.watch(workloads.runtimes.of(this.workload()!)!.hostVolumes?.(instance) ?? [])
   }
 
+  /** Call while no other release of the app runs. One that has run may also have moved a volume to the stack. */
+  async restoreFiles(): Promise<void> {
+    const instance = this.program.state().state === 'running' ? this.started?.instance : undefined
+    if (instance && (await this.layer.workloads.runtimes.of(this.workload()!)!.restoreFiles?.(instance)))
+      await this.watchData()
+  }
+
   private async foreignAnswer(check: CheckConfig): Promise<string | undefined> {
     // A restricted program that has taken another app's port must not count as healthy until the next survey.
     if (this.started?.shell.cgroup !== undefined) await this.layer.init.host.ports?.refresh()

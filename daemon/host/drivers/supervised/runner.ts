@@ -114,6 +114,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const workload = workloads.desired(image)
     await workloads.runtimes.verify(workload)
     const installed = [workloads.current(), workloads.pinned(image)]
+    if (installed[0]?.runtime === workload.runtime)
+      await workloads.runtimes.of(workload)?.verifyChange?.(installed[0], workload)
     await init.host.isolation?.verify({ layer: init.layer, image, workload, installed }, signal)
     const place = networkPlaceOf(init.layer, workload)
     signal.throwIfAborted()
@@ -316,6 +318,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.context
       .inTurn(async () => {
         for (const instance of this.instances.all) await instance.poll()
+        if (this.instances.all.length === 1 && this.tasks?.isPreDeploying() !== true)
+          await this.instances.current.restoreFiles()
         await this.data.poll()
         this.followProblem()
       })

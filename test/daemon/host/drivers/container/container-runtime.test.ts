@@ -200,9 +200,9 @@ describe('container runtime with a fake docker', () => {
 
   it('a non-root daemon keeps a volume writable when the container user changes from root to non-root', async () => {
     vi.spyOn(process, 'geteuid').mockReturnValue(process.geteuid!() || 1000)
-    await commandOf(instanceOf({ volumes: ['db:/db'] }))
+    await commandOf(instanceOf({ volumes: ['db:/db:nocopy'] }))
     await chown(join(data, 'volumes/db'), process.geteuid!(), process.getegid!())
-    await commandOf(instanceOf({ volumes: ['db:/db'], user: '7:7' }))
+    await commandOf(instanceOf({ volumes: ['db:/db:nocopy'], user: '7:7' }))
     expect((await stat(join(data, 'volumes/db'))).mode & 0o777).toBe(0o770)
   })
 })
