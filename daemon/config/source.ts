@@ -4,6 +4,9 @@ import { configSchema } from './schema.ts'
 
 const { coerce, variantOf } = settings
 
+/** Finding a problem's line and similar keys is slow. */
+const MAX_PROBLEMS = 100
+
 type Path = readonly PropertyKey[]
 
 /** Settings from one place: a file, the environment or the command line. */
@@ -26,6 +29,7 @@ export function checked(given: readonly ConfigSource[]): ConfigSource[] {
   const sources = given.map(each => ({ ...each, values: coerce(configSchema, each.values) as ConfigSource['values'] }))
   const problems = sources.flatMap(source =>
     (configSchema.safeParse(source.values).error?.issues ?? [])
+      .slice(0, MAX_PROBLEMS)
       .flatMap(issue => explain(source, issue))
       .sort((a, b) => lineIn(a) - lineIn(b)),
   )
@@ -44,7 +48,8 @@ function unknownSetting(source: ConfigSource, path: Path, key: string): string {
 }
 
 function explain(source: ConfigSource, issue: z.core.$ZodIssue): string | string[] {
-  if (issue.code === 'unrecognized_keys') return issue.keys.map(key => unknownSetting(source, issue.path, key))
+  if (issue.code === 'unrecognized_keys')
+    return issue.keys.slice(0, MAX_PROBLEMS).map(key => unknownSetting(source, issue.path, key))
   const name = source.named && issue.path.length <= 2 ? '' : `${dotted(issue.path)}: `
   return `${source.where(issue.path)}: ${name}${expectation(issue)}${found(source.values, issue)}`
 }

@@ -1,4 +1,16 @@
-import { isAlias, isCollection, isMap, isNode, isPair, isScalar, type Node, type Scalar, type YAMLMap } from 'yaml'
+import {
+  isAlias,
+  isCollection,
+  isMap,
+  isNode,
+  isPair,
+  isScalar,
+  isSeq,
+  type Node,
+  type Pair,
+  type Scalar,
+  type YAMLMap,
+} from 'yaml'
 
 /**
  * The maximum number of values in a file after alias expansion, far more than any valid file needs. The YAML library's
@@ -6,6 +18,8 @@ import { isAlias, isCollection, isMap, isNode, isPair, isScalar, type Node, type
  */
 const MAX_VALUES = 100_000
 const MAX_CHARACTERS = 4 * 1024 * 1024
+/** How deeply values may be nested, also through aliases. Settings have fewer than 10 levels. */
+export const MAX_DEPTH = 128
 
 export type Finding = readonly [offset: number, text: string]
 
@@ -19,7 +33,10 @@ export interface Review {
 interface Size {
   values: number
   characters: number
+  depth: number
 }
+
+const NOTHING: Size = { values: 0, characters: 0, depth: 0 }
 
 interface Anchor {
   readonly node: Node
@@ -40,10 +57,37 @@ export function review(contents: unknown, text: string): Review {
   const found: Review = { problems: [], warnings: [] }
   const anchors = new Map<string, Anchor>()
   const declared: Anchor[] = []
+  const total = { ...NOTHING }
+  let isTooLarge = false
+
+  /** Reports the first node at which the file exceeds a limit. */
+  function count(node: Node, { values, characters, depth }: Size): void {
+    total.values += values
+    total.characters += characters
+    if (isTooLarge || (total.values <= MAX_VALUES && total.characters <= MAX_CHARACTERS && depth <= MAX_DEPTH)) return
+    isTooLarge = true
+    const excess = depth > MAX_DEPTH ? 'too deeply nested' : 'too large'
+    found.problems.push([offsetOf(node), `the file is ${excess} with its aliases expanded; use fewer aliases`])
+  }
+
+  const resolved = (node: unknown): unknown => (isAlias(node) ? anchors.get(node.source)?.node : node)
+
+  function walkPair({ key, value }: Pair): Size {
+    const size = sum([key, value].map(walk))
+    const isMerge = isScalar(key) && typeof key.value === 'symbol'
+    const merged = resolved(value)
+    // An unknown alias has been reported.
+    const isMapping = (item: unknown): boolean => isMap(resolved(item)) || (isAlias(item) && !resolved(item))
+    if (isMerge && !(isSeq(merged) ? merged.items : [value]).every(isMapping))
+      found.problems.push([offsetOf(key), 'not valid YAML: merge key << must refer to a mapping'])
+    if (isCollection(resolved(key)))
+      found.problems.push([offsetOf(key as Node), 'expected a name as the key; put a value with { } or [ ] in quotes'])
+    return size
+  }
 
   function walk(node: unknown): Size {
-    if (isPair(node)) return sum([node.key, node.value].map(walk))
-    if (!isNode(node)) return { values: 0, characters: 0 }
+    if (isPair(node)) return walkPair(node)
+    if (!isNode(node)) return NOTHING
     if (isAlias(node)) return follow(node, node.source)
     const anchor: Anchor = { node }
     if (node.anchor !== undefined) {
@@ -54,26 +98,29 @@ export function review(contents: unknown, text: string): Review {
     if (isScalar(node)) reviewScalar(node, text, found)
     if (node.tag?.startsWith('!') === true)
       found.warnings.push([offsetOf(node), `${node.tag} is a YAML tag, not part of the value; ${QUOTE_IT}`])
-    const own = { values: 1, characters: isScalar(node) ? (node.source?.length ?? 0) : 0 }
-    anchor.size = isCollection(node) ? sum([own, ...node.items.map(walk)]) : own
+    const own = { values: 1, characters: isScalar(node) ? (node.source?.length ?? 0) : 0, depth: 0 }
+    count(node, own)
+    const size = isCollection(node) ? sum([own, ...node.items.map(walk)]) : own
+    anchor.size = { ...size, depth: size.depth + 1 }
     return anchor.size
   }
 
   function follow(alias: Node, name: string): Size {
     const anchor = anchors.get(name)
     if (anchor !== undefined) anchor.isUsed = true
-    if (anchor?.size !== undefined) return anchor.size
+    if (anchor?.size !== undefined) {
+      count(alias, anchor.size)
+      return anchor.size
+    }
     const unknown = `unknown alias *${name}: there is no anchor &${name} above it; put a value that starts with * in quotes`
     found.problems.push([
       offsetOf(alias),
       anchor === undefined ? unknown : `alias *${name} is circular: it is inside its own anchor`,
     ])
-    return { values: 0, characters: 0 }
+    return NOTHING
   }
 
-  const { values, characters } = walk(contents)
-  if (values > MAX_VALUES || characters > MAX_CHARACTERS)
-    found.problems.push([0, 'the file is too large with its aliases expanded; use fewer aliases'])
+  walk(contents)
   for (const { node, isUsed } of declared)
     if (isScalar(node) && isUsed === undefined)
       found.warnings.push([offsetOf(node), `&${node.anchor} is a YAML anchor, not part of the value; ${QUOTE_IT}`])
@@ -83,6 +130,7 @@ export function review(contents: unknown, text: string): Review {
 const sum = (sizes: readonly Size[]): Size => ({
   values: sizes.reduce((total, { values }) => total + values, 0),
   characters: sizes.reduce((total, { characters }) => total + characters, 0),
+  depth: sizes.reduce((most, { depth }) => Math.max(most, depth), 0),
 })
 
 /**

@@ -1,8 +1,25 @@
-import { type Document, isMap, isNode, isScalar, Lexer, LineCounter, parseDocument, visit, type YAMLError } from 'yaml'
+import {
+  Composer,
+  CST,
+  type Document,
+  isAlias,
+  isMap,
+  isNode,
+  isPair,
+  isScalar,
+  isSeq,
+  Lexer,
+  LineCounter,
+  type Pair,
+  Parser,
+  type Scalar,
+  type YAMLError,
+  YAMLParseError,
+} from 'yaml'
 import { FleetError } from '../errors.ts'
 import { Literal } from '../settings/coerce.ts'
 import { decodeText } from './text.ts'
-import { type Finding, keyText, review } from './yaml-review.ts'
+import { type Finding, keyText, MAX_DEPTH, review } from './yaml-review.ts'
 
 const MAX_PROBLEMS = 20
 /**
@@ -10,8 +27,9 @@ const MAX_PROBLEMS = 20
  * have fewer than 100,000.
  */
 const MAX_TOKENS = 150_000
-const MAX_DEPTH = 64
-/** The maximum number of aliases in a file. The parser resolves each alias by searching through all the others. */
+const MAX_BRACKETS = 64
+/** The tokens that the lexer adds, which are not in the text. */
+const MARKS: readonly string[] = [CST.DOCUMENT, CST.FLOW_END, CST.SCALAR]
 const MAX_ALIASES = 4_096
 
 export interface ParsedYaml {
@@ -26,18 +44,18 @@ export interface ParsedYaml {
 /** Parses the bytes of `file`. Throws `bad-input` with the line and cause; `detail.more` lists further problems. */
 export function parseYaml(file: string, bytes: Uint8Array): ParsedYaml {
   const { document, warnings, lineAt } = parseYamlDocument(file, bytes)
-  return { content: contentOf(file, document), warnings, lineOf: path => lineAt(offsetOf(document, path)) }
+  return { content: contentOf(document), warnings, lineOf: path => lineAt(offsetOf(document, path)) }
 }
 
 /** Like `parseYaml`, but returns the syntax tree. The tree stays within the size limits even with aliases expanded. */
 export function parseYamlDocument(
   file: string,
   bytes: Uint8Array,
-): { document: Document; warnings: readonly string[]; lineAt(offset: number): number } {
+): { document: Document; text: string; warnings: readonly string[]; lineAt(offset: number): number } {
   const text = decodeText(bytes)
   assertSmall(file, text)
   const lines = new LineCounter()
-  const document = parseDocument(text, { lineCounter: lines, merge: true, prettyErrors: false, uniqueKeys: false })
+  const document = parse(file, text, lines)
   // An empty document reports line 0.
   const lineAt = (offset: number): number => Math.max(1, lines.linePos(offset).line)
   const { problems, warnings } =
@@ -50,7 +68,7 @@ export function parseYamlDocument(
   const [first, ...more] = placed(problems)
   if (first !== undefined)
     throw new FleetError('bad-input', first, more.length > 0 ? { detail: { more: more.slice(0, MAX_PROBLEMS) } } : {})
-  return { document, warnings: placed(warnings), lineAt }
+  return { document, text, warnings: placed(warnings), lineAt }
 }
 
 /** The error for a file that goes on past `maxBytes`, a whole number of MiB. `start` is what was read of it. */
@@ -64,15 +82,46 @@ export function tooLarge(file: string, start: Uint8Array, maxBytes: number): Fle
 
 /** Rejects a file with too many tokens, brackets or aliases. It runs only the lexer, which needs almost no memory. */
 function assertSmall(file: string, text: string): void {
-  const refusal = (excess: string): FleetError =>
-    new FleetError('bad-input', `${file}: the settings file is too large: it has more than ${excess}`)
-  let [tokens, depth, aliases] = [0, 0, 0]
+  let [tokens, depth, aliases, offset] = [0, 0, 0, 0]
+  const refusal = (excess: string): FleetError => excessAt(file, text, offset, excess)
   for (const token of new Lexer().lex(text)) {
     if (token === '[' || token === '{') depth += 1
     else if (token === ']' || token === '}') depth -= 1
-    if (depth > MAX_DEPTH) throw refusal(`${MAX_DEPTH} levels of brackets`)
+    if (depth > MAX_BRACKETS) throw refusal(`${MAX_BRACKETS} levels of brackets`)
     if (token.startsWith('*') && ++aliases > MAX_ALIASES) throw refusal(`${MAX_ALIASES} aliases`)
-    if (++tokens > MAX_TOKENS) throw refusal(`${MAX_TOKENS} YAML tokens`)
+    // Each escape can be a mistake of its own, so it counts as a token.
+    tokens += token.startsWith('"') ? token.split('\\', MAX_TOKENS + 1).length : 1
+    if (tokens > MAX_TOKENS) throw refusal(`${MAX_TOKENS} YAML tokens`)
+    if (!MARKS.includes(token)) offset += token.length
+  }
+}
+
+const excessAt = (file: string, text: string, offset: number, excess: string): FleetError =>
+  new FleetError(
+    'bad-input',
+    `${file}:${text.slice(0, offset).split('\n').length}: the settings file is too large: it has more than ${excess}`,
+  )
+
+/** Parses the first document. The depth is checked on the way, since every later step recurses. */
+function parse(file: string, text: string, lines: LineCounter): Document {
+  const parser = new Parser(lines.addNewLine)
+  const tokens: CST.Token[] = []
+  lines.addNewLine(0)
+  for (const lexeme of new Lexer().lex(text)) {
+    for (const token of parser.next(lexeme)) tokens.push(token)
+    if (parser.stack.length > MAX_DEPTH + 2) throw excessAt(file, text, parser.offset, `${MAX_DEPTH} levels of nesting`)
+  }
+  for (const token of parser.end()) tokens.push(token)
+  // The library makes an Error for each of any number of mistakes, and their stack traces would take seconds.
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = 0
+  try {
+    const [first, second] = new Composer({ merge: true, uniqueKeys: false }).compose(tokens, true, text.length)
+    if (second !== undefined)
+      first!.errors.push(new YAMLParseError([second.range[0], second.range[1]], 'MULTIPLE_DOCS', ''))
+    return first!
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
   }
 }
 
@@ -109,20 +158,39 @@ function causeOf({ code, message }: YAMLError, text: string, at: number): string
   return message.split('\n')[0]!
 }
 
-function contentOf(file: string, document: Document): unknown {
-  if (document.contents === null || (isScalar(document.contents) && document.contents.value === null)) return {}
-  visit(document, {
-    Scalar(role, scalar) {
-      if (typeof scalar.value === 'string' || typeof scalar.value === 'symbol') return
-      scalar.value = role === 'key' ? keyText(scalar) : new Literal(scalar.value, scalar.source ?? '')
-    },
-  })
-  try {
-    return document.toJS({ maxAliasCount: 100 })
-  } catch (cause) {
-    throw new FleetError('bad-input', `${file}: not valid YAML: ${(cause as Error).message}`, { cause })
+/** Converts a reviewed document. The library's conversion searches the whole document for each nested alias. */
+function contentOf({ contents }: Document): unknown {
+  const anchors = new Map<string, unknown>()
+
+  function convert(node: unknown): unknown {
+    if (isAlias(node)) return anchors.get(node.source)
+    if (isPair(node)) return recordOf([node])
+    if (!isNode(node)) return null
+    const value = isMap(node) ? recordOf(node.items) : isSeq(node) ? node.items.map(convert) : scalarOf(node as Scalar)
+    if (node.anchor !== undefined) anchors.set(node.anchor, value)
+    return value
   }
+
+  function recordOf(pairs: readonly Pair[]): object {
+    const entries = new Map<string, unknown>()
+    for (const pair of pairs) {
+      const [key, value] = [convert(pair.key), convert(pair.value)]
+      if (typeof key !== 'symbol') entries.set(nameOf(key), value)
+      // A merge key (`<<`) adds the keys that are not set yet.
+      else
+        for (const [name, item] of [value].flat().flatMap(each => Object.entries(each as object)))
+          if (!entries.has(name)) entries.set(name, item)
+    }
+    return Object.fromEntries(entries)
+  }
+
+  return contents === null || (isScalar(contents) && contents.value === null) ? {} : convert(contents)
 }
+
+const scalarOf = ({ value, source = '' }: Scalar): unknown =>
+  typeof value === 'string' || typeof value === 'symbol' ? value : new Literal(value, source)
+
+const nameOf = (key: unknown): string => (key instanceof Literal ? key.source : String(key ?? ''))
 
 function offsetOf(document: Document, path: readonly PropertyKey[]): number {
   if (path.length === 0) return 0

@@ -7,6 +7,8 @@ import { variableHint } from './interpolate.ts'
 const { coerce, isRecord, Literal } = settings
 
 export const MAX_ENVIRONMENTS = 64
+/** Each environment is validated with all the settings that it inherits. */
+const MAX_VALUES = 100_000
 
 type Path = readonly PropertyKey[]
 
@@ -42,12 +44,25 @@ export function variantsOf(yaml: YamlFile, schema: z.ZodType): Variant[] {
   const { environments: given, ...rest } = yaml.content
   const { environments = {} } = yaml.check(sectionsSchema, { environments: isNull(given) ? undefined : given })
   const base = coerce(schema, rest)
+  const names = Object.keys(environments)
+  const fitting = Math.floor(MAX_VALUES / countValues(base))
+  if (names.length > fitting) {
+    const text = `the file is too large: its environments repeat more than ${MAX_VALUES} values; use fewer of either`
+    throw yaml.refusal([{ path: ['environments', names[fitting]!], text }])
+  }
   return [
     { ...plain, value: base },
     ...Object.entries(environments).map(([name, section]) =>
       withEnvironment(schema, base, name, isRecord(section) ? section : {}),
     ),
   ]
+}
+
+/** Counts a long text as several values. */
+function countValues(value: unknown): number {
+  if (typeof value === 'string') return 1 + value.length / 64
+  const items = Array.isArray(value) || isRecord(value) ? Object.values(value) : []
+  return items.reduce((count: number, item) => count + countValues(item), 1)
 }
 
 /** Returns the variant for `environment`. Throws `bad-input` if the file has no such environment. */

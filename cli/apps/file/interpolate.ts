@@ -10,6 +10,8 @@ type Path = readonly PropertyKey[]
 type Part = settings.TemplatePart
 
 const MAX_NESTING = 32
+/** Each suggestion compares a name with every variable, and only the first errors are shown. */
+const MAX_SUGGESTIONS = 20
 
 /** Matches the key paths that are interpolated. String commands are excluded, since their shell expands variables. */
 const INTERPOLATED = /^run\.(env|ports|volumes)\.|\.checks\.\d+\.(http|tcp|tls\.\w+)$|^run\.services\.[^.]+\.port$/
@@ -143,6 +145,7 @@ class Scope {
   private readonly resolved = new Map<string, Part[]>()
   /** The total size of all expansions. It is capped, because nested references can grow exponentially. */
   private size = 0
+  private suggestions = 0
 
   constructor(run: unknown) {
     const { env, secrets } = isRecord(run) ? run : {}
@@ -159,7 +162,7 @@ class Scope {
   }
 
   nearest(name: string): string | undefined {
-    return nearest(name, [...this.env.keys()])
+    return ++this.suggestions > MAX_SUGGESTIONS ? undefined : nearest(name, [...this.env.keys()])
   }
 
   /** Resolves a variable of `run.env`. `within` is the chain of variables being resolved, used to detect cycles. */
