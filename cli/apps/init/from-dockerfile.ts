@@ -39,7 +39,7 @@ function checkLines({ ports, base, hasHealthcheck }: ImageFacts): string {
   return `  checks:\n    - ${isHttp ? `http: http://127.0.0.1:${port}/` : `tcp: 127.0.0.1:${port}`}`
 }
 
-export function buildSettings(dockerfile: string, facts: ImageFacts): string {
+export function buildSettings(dockerfile: string, facts: ImageFacts, isPrivate: boolean): string {
   const ports = [...new Set(facts.ports.filter(isPort).map(published))]
   const volumes = facts.volumes.filter(isVolume).map(named)
   return `# "fleetctl deploy" builds the image with this machine's podman or Docker.
@@ -53,7 +53,7 @@ build:
 run:
   ${ports.length > 0 ? `ports: ${quoted(ports)}` : '# ports: ["8080:80"]'}   # HOST:CONTAINER
   ${volumes.length > 0 ? `volumes: ${quoted(volumes)}` : '# volumes: ["data:/var/lib/app"]'}   # each host has its own
-  # network: private   # under a root daemon, lets a new release start beside the old one
+  ${isPrivate ? '' : '# '}network: private   # an address of its own, and only "ports" are open; needs a root daemon
   # env: { LOG_LEVEL: info }
   # secrets: [DATABASE_URL]   # set with "fleetctl secret set DATABASE_URL"
 ${checkLines(facts)}

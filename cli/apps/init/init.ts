@@ -26,17 +26,31 @@ export async function writeDeployFile(context: Context, place: string, group: st
   const composeFiles = isFile ? [] : await findComposeFiles(directory, names, context.terminal.env)
   if (composeFiles.length > 0) return initFromCompose(context, composeFiles, group)
   const dockerfile = isFile ? basename(place) : DOCKERFILES.find(name => names.includes(name))
+  const isPrivate = await hasPrivateNetwork(context)
   const [settings, toCheck] =
     dockerfile === undefined
-      ? [programSettings(await guessCommand(directory, names)), 'command']
-      : [await settingsFromDockerfile(context, directory, dockerfile), 'ports']
+      ? [programSettings(await guessCommand(directory, names), isPrivate), 'command']
+      : [await settingsFromDockerfile(context, directory, dockerfile, isPrivate), 'ports']
   const file = join(directory, DEPLOY_FILE)
-  await writeFile(file, template(nameOf(directory), group, settings), { flag: 'wx' })
+  await writeFile(file, template(isPrivate ? labelOf(directory) : nameOf(directory), group, settings), { flag: 'wx' })
   const schema = await writeSchema(directory, dockerfile === undefined ? [] : [{ context: '.', dockerfile }])
   const next = `check its ${toCheck} and its health check, then run "fleetctl deploy"`
   context.show({ file, ...schema }, () => `wrote ${file}; ${next}\n${describeSchema(schema)}`)
   return 0
 }
+
+/**
+ * Whether the daemon can run private apps, which takes root and the resolver. A file for `npm start`, or for a daemon that
+ * does not answer, stays on the host's network, where every daemon can run it.
+ */
+async function hasPrivateNetwork({ client, signal }: Context): Promise<boolean> {
+  const checkup = await client.call('GET /v1/checkup').catch(() => signal.throwIfAborted())
+  return checkup?.user?.uid === 0 && checkup.names?.resolver === true
+}
+
+/** The name of a private app is also a DNS name. */
+const labelOf = (directory: string): string =>
+  nameOf(directory).toLowerCase().replaceAll(/[._]/g, '-').slice(0, 63).replace(/-+$/, '')
 
 const nameOf = (directory: string): string =>
   basename(resolve(directory))
@@ -44,11 +58,16 @@ const nameOf = (directory: string): string =>
     .slice(0, LIMITS.name)
     .replaceAll(/^[._-]+|[._-]+$/g, '') || 'app'
 
-async function settingsFromDockerfile(context: Context, directory: string, dockerfile: string): Promise<string> {
+async function settingsFromDockerfile(
+  context: Context,
+  directory: string,
+  dockerfile: string,
+  isPrivate: boolean,
+): Promise<string> {
   const facts = await readDockerfile(join(directory, dockerfile))
   for (const warning of [...dockerfileWarnings(facts), await contextWarning(directory)])
     if (warning !== undefined) warn(context, warning)
-  return buildSettings(dockerfile, facts)
+  return buildSettings(dockerfile, facts, isPrivate)
 }
 
 async function guessCommand(directory: string, names: readonly string[]): Promise<string> {
@@ -66,6 +85,7 @@ async function guessCommand(directory: string, names: readonly string[]): Promis
 
 const programSettings = (
   command: string,
+  isPrivate: boolean,
 ): string => `# A directory, a tar or zip archive, one executable, or a container image:
 # NAME:TAG in the local podman or Docker, docker://REGISTRY/NAME:TAG, oci-archive:FILE or fleet://NAME:TAG
 source: .
@@ -78,6 +98,7 @@ run:
     PORT: 8080
   # secrets: [DATABASE_URL]   # set with "fleetctl secret set DATABASE_URL"
   user: auto                  # under a root daemon, a user that no other app has
+  ${isPrivate ? 'network: private  ' : '# network: private'}          # listen on $FLEET_PRIVATE_ADDRESS to be reachable only there
   # writable: [tmp]           # scratch space, emptied by each release
   checks:
     - http: http://127.0.0.1:8080/
