@@ -194,10 +194,12 @@ function mountDifferences(
       !ours.has(target) && [...ours.keys()].some(other => other.startsWith(`${target}/`) && !wanted.has(other))
     return problem === undefined || isReplaced ? [] : `${target} ${problem}`
   })
-  // A read-only directory gets further mounts for the paths in it that other services write to.
+  // A read-only directory gets further mounts for the paths in it that other services write to, and any directory for its keys.
   const extra = [...ours.keys()].filter(
     target =>
-      !wanted.has(target) && ![...wanted].some(([outer, { read_only }]) => read_only && target.startsWith(`${outer}/`)),
+      !wanted.has(target) &&
+      ours.get(target)!.content === undefined &&
+      ![...wanted].some(([outer, { read_only }]) => read_only && target.startsWith(`${outer}/`)),
   )
   return [...found, ...extra.map(target => `${target} is only mounted by fleetd`)].map(
     text => `${service.service}.mounts: ${text}`,

@@ -15,13 +15,11 @@ const MAX_RETRIES = 100
 const DEFAULT_DEADLINE_MS = 120_000
 /** Extra time in the rollout deadline for starting the container and for `minHealthy`. */
 const DEADLINE_MARGIN_MS = 60_000
-const MAX_LINE_CHARACTERS = 64 * 1024
 /** Matches what a command line gives a meaning to. */
 const SYNTAX = /(\\.|\$\(|[\s"'`()#;&|<>\\])/s
 
 function wordsOf(field: Field): string[] {
   if (!field.isText) return field.items().map(item => (item.isEmpty ? '' : item.template()))
-  if (field.template().length > MAX_LINE_CHARACTERS) throw field.mistake('the command is longer than 64 KiB')
   const split = splitWords(withSplitVariables(field))
   if (split === undefined) throw field.mistake('a quote or a bracket is never closed; or write the command as a list')
   if (split.operator !== undefined)
@@ -83,7 +81,7 @@ export function readHealthcheck({ draft }: Service, health: Field): void {
     return field && millisecondsOf(field)
   })
   const retries = health.get('retries')?.number()
-  // A check runs every second until it first passes, which is what this key is for.
+  // fleetd already runs a check more often until it first passes.
   health.ignore('start_interval')
   if (health.get('disable')?.boolean() || form === 'NONE') return draft.set('run.healthcheck', false, health)
   const failures = Math.min(retries || DEFAULT_RETRIES, MAX_RETRIES)

@@ -1,5 +1,6 @@
 // Recognizes credentials by their name or form. Every pattern runs in time linear in the length of the text.
 import { parseBoolean } from '../../../protocol/input/text.ts'
+import { LIMITS } from '../../../protocol/limits.ts'
 import { isMarker } from './values.ts'
 
 /** Joins a command's arguments for pattern matching. Regexes treat it as whitespace (`\s`). */
@@ -36,7 +37,7 @@ const EMBEDDED = [
 ]
 /** Patterns for a name whose value follows. The value counts only if the name looks like a credential's. */
 const NAMED = [
-  /(?<![\w.-])(?<name>[\w.-]{1,128})(=|": ?)["']?/g,
+  /(?<![\w.-])(?<name>[\w.-]{1,128})(=|": ?|["']\]? ?=>? ?)["']?/g,
   /(?<=^|\s)--?(?<name>[\w.-]{1,128})\s["']?(?!-)/g,
   /(?<=^|\n)[ \t-]{0,64}(?<name>\w[\w.-]{0,127})(: | = )["']?/g,
 ]
@@ -67,7 +68,8 @@ export const isHarmless = (name: string, value: string): boolean =>
 
 /** Whether a variable is a credential or has one in it. If its value is unknown, only its name can say that it is not. */
 export function holdsCredential(name: string, value: string | undefined): boolean {
-  if (value !== undefined) return isCredential(name, value) || credentialsIn(value).length > 0
+  if (value !== undefined)
+    return value.length > LIMITS.secretValue || isCredential(name, value) || credentialsIn(value).length > 0
   const last = wordsOf(name).at(-1) ?? ''
   return !DESCRIBING_WORD.test(last) || /^(URL|URI|ENDPOINT)$/.test(last)
 }

@@ -1,7 +1,7 @@
 // The syntax of env files, as Compose reads them.
 import { FleetError } from '../../../protocol/errors.ts'
 
-const MAX_ENTRIES = 10_000
+const MAX_ENTRIES = 4_096
 const NAME = /(?:export[ \t]+)?([\p{L}\p{N}_.[\]-]{1,1024})[ \t\u00a0]*(?:([=:])[ \t\u00a0]*|$)/muy
 const RAW_NAME = /([^\s=]{1,1024})(?:(=)|$)/my
 const ESCAPES: Readonly<Record<string, string>> = {

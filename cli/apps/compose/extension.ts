@@ -42,7 +42,7 @@ function settingOf(field: Field, path: Path): unknown {
     throw field.refusal(
       'a command line cannot hold a value from .env or a credential; put that in "environment", and write $$NAME here',
     )
-  return field.text()
+  return field.text('value')
 }
 
 function put(draft: Draft, path: Path, value: unknown, field: Field): void {

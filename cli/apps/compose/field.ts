@@ -21,6 +21,7 @@ export type Notes = Map<string, Note>
 /** Ends the reading of a key that is valid Compose, but cannot be honoured. Its note has been made. */
 class Refusal extends FleetError {}
 
+const MAX_VALUE_CHARACTERS = 64 * 1024
 const MAX_KEY_CHARACTERS = 200
 /** What a note costs, in characters of the project's size. */
 const NOTE_COST = 400
@@ -95,6 +96,8 @@ export class Field {
   template(): string {
     const { value, unset = [], place } = this.node
     if (typeof value !== 'string') throw this.mistake('expected a single value')
+    if (value.length > MAX_VALUE_CHARACTERS)
+      throw this.refusal('the value is longer than 64 KiB, which a release cannot hold; mount it as a file')
     this.values.spend(
       this.values.in(value).reduce((sum, each) => sum + (each.value?.length ?? 0), value.length),
       place,
@@ -113,7 +116,9 @@ export class Field {
   local(): string {
     const template = this.template()
     const unknown = this.values.in(template).find(({ value }) => value === undefined)
-    if (unknown === undefined) return this.values.reveal(template)
+    const value = this.values.reveal(template)
+    if (value.length > MAX_VALUE_CHARACTERS) throw this.refusal('the value is longer than 64 KiB')
+    if (unknown === undefined) return value
     const isStored = this.node.scope.variables.sources.stored.has(unknown.name!)
     throw this.refusal(
       `this key needs the value of ${unknown.name}${isStored ? ', and a stored secret cannot be read back' : ''}; ` +
@@ -139,7 +144,7 @@ export class Field {
   }
 
   number(): number {
-    const text = this.text().trim()
+    const text = this.local().trim()
     if (text === '' || !Number.isFinite(Number(text))) throw this.mistake('expected a number')
     return Number(text)
   }

@@ -6,12 +6,12 @@ import type { DeployFile } from '../file/file.ts'
 import type { Note } from './field.ts'
 import { loadProject, type Project, type ProjectOptions } from './project.ts'
 import { listServices, readServices } from './read-service.ts'
-import type { Dependency, Image } from './service.ts'
+import type { Dependency, Image, Service } from './service.ts'
 import { validate } from './validate.ts'
 import type { Hidden, Origin } from './values.ts'
 
 export type { Note } from './field.ts'
-export { envFileSecrets, findComposeFiles } from './project.ts'
+export { envFileSecrets, findComposeFiles, identifyProject } from './project.ts'
 
 const MAX_LISTED = 100
 
@@ -92,6 +92,7 @@ export async function convertCompose(files: readonly string[], options: ComposeO
   const all = listServices(project)
   const { services, secrets } = await readServices(project, all, all)
   for (const service of services) validate(files[0]!, service)
+  warnOfSharing(services)
   return {
     ...{ stack: project.stack, group: project.group, directory: project.directory, files },
     services: services.map(({ name, draft, image, leftOut }) => ({
@@ -107,6 +108,18 @@ export async function convertCompose(files: readonly string[], options: ComposeO
       isSet: value !== undefined,
     })),
     notes: notesOf(project),
+  }
+}
+
+/** Deploy files are deployed one by one, so nothing places those that share a volume together. */
+function warnOfSharing(services: readonly Service[]): void {
+  const users = new Map<unknown, Service[]>()
+  for (const service of services)
+    for (const volume of (service.draft.get('run.sharedVolumes') ?? []) as unknown[])
+      users.set(volume, [...(users.get(volume) ?? []), service])
+  for (const sharing of [...users.values()].filter(each => each.length > 1)) {
+    const names = sharing.map(({ name }) => name).join(', ')
+    sharing[0]!.field.warn(`${names} share a volume; name the same host in the placement.hosts of each`)
   }
 }
 

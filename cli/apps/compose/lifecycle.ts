@@ -1,6 +1,7 @@
 // Which services run, in what order, how many of each, and what happens when one exits.
 import { LIMITS } from '../../../protocol/limits.ts'
 import type { Field } from './field.ts'
+import { ANONYMOUS } from './mounts.ts'
 import type { Project } from './project.ts'
 import { carry, type Dependency, type Service } from './service.ts'
 import { childOf } from './tree.ts'
@@ -127,9 +128,11 @@ export function readPlacement(service: Service): void {
   if (mode?.attempt(() => mode.text()) === 'global') return
   carry(service, given, 'placement.replicas', () => Math.max(1, count))
   if (count <= 1) return
-  const isWritable = (volume: string): boolean => !/^\/|:ro(,|$)/.test(volume)
-  const volumes = (draft.get('run.volumes') ?? []) as string[]
-  if (volumes.some(isWritable))
-    given.refuse('each replica runs on a host of its own, so they cannot share a volume; use one replica')
+  const volumes = (draft.get('run.sharedVolumes') ?? []) as string[]
+  // Under Compose too, each replica has anonymous volumes of its own.
+  if (volumes.some(volume => !volume.startsWith(`${ANONYMOUS}-`)))
+    given.refuse(
+      'each replica runs on a host of its own, so they cannot share a volume; use one replica, or mount files with :ro',
+    )
   else given.warn(`a host runs at most one replica, so this service needs ${count} hosts`)
 }

@@ -16,6 +16,8 @@ function asMapping(node: Node): Node {
     const unknown = values.in(key).find(({ value }) => value === undefined)
     if (unknown !== undefined)
       throw new FleetError('bad-input', `${place}: a name depends on ${unknown.name}, which is not set; set it`)
+    if (values.in(key).some(({ value, isCredential }) => isCredential && !value!.includes('=')))
+      throw new FleetError('bad-input', `${place}: the name holds what looks like a credential; write NAME=VALUE`)
     const [name = '', ...inVariable] = values.reveal(key).split('=')
     const rest = sign === -1 ? '' : text.slice(sign)
     if (inVariable.length === 0) return [name, { ...item, value: sign === -1 ? null : rest.slice(1) }]

@@ -2,7 +2,8 @@
 import { isUtf8 } from 'node:buffer'
 import { stat } from 'node:fs/promises'
 import { posix, relative } from 'node:path'
-import { PRIVATE_KEY } from './credentials.ts'
+import { LIMITS } from '../../../protocol/limits.ts'
+import { isCredentialFile } from './credential-files.ts'
 import { namedValue } from './environment.ts'
 import type { Field } from './field.ts'
 import { secretPart, secretPrefix } from './names.ts'
@@ -11,7 +12,6 @@ import type { Project } from './project.ts'
 import { pathFrom, readIfThere } from './read-file.ts'
 import type { Service } from './service.ts'
 import { modeOf } from './units.ts'
-import { MAX_SECRET_BYTES } from './values.ts'
 
 type Kind = 'configs' | 'secrets'
 
@@ -70,8 +70,7 @@ async function readItem(project: Project, service: Service, kind: Kind, item: Fi
   if (file !== undefined) {
     const path = pathFrom(file.node.scope.directory, file.local())
     const info = await stat(path).catch(() => undefined)
-    const isSmall = info?.isFile() && info.size <= MAX_SECRET_BYTES
-    if (kind === 'secrets' || (isSmall && PRIVATE_KEY.test(`${await readIfThere(path)}`)))
+    if (kind === 'secrets' || (info?.isFile() && (await isCredentialFile(new Set(project.files), path))))
       return addSecretFile(project, service, { field: item, path, name: key, ...placed })
     if (info === undefined) throw file.refusal(`there is no file ${path}; create it`)
     return draft.add(
@@ -107,9 +106,9 @@ export async function addSecretFile(
   if (bytes === undefined && !stored.has(name) && !defersCredentials)
     throw field.refusal(`there is no file ${path}; create it, or store the stack's secret ${name}`)
   if (bytes?.byteLength === 0) return draft.add('run.files', { content: '', ...placed }, field)
-  if (bytes !== undefined && (bytes.byteLength > MAX_SECRET_BYTES || !isUtf8(bytes) || bytes.includes(0)))
+  if (bytes !== undefined && (bytes.byteLength > LIMITS.secretValue || !isUtf8(bytes) || bytes.includes(0)))
     throw field.refusal(
-      `${path} is mounted as a secret, which must be text of at most 16 KiB; put it on the hosts, and mount its absolute path`,
+      `${path} is mounted as a secret, which must be text of at most 64 KiB; put it on the hosts, and mount its absolute path`,
     )
   const secret = field.values.mark({ name, value: bytes?.toString(), origin: 'file', place: path, isCredential: true })
   draft.add('run.files', { secret, ...placed }, field)

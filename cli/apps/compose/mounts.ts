@@ -19,6 +19,9 @@ export interface Mount {
   readonly options: readonly string[]
 }
 
+/** What the name of an anonymous volume begins with. */
+export const ANONYMOUS = 'anonymous'
+const MAX_PATH_CHARACTERS = 1024
 const KEPT_OPTIONS = ['ro', 'z', 'Z', 'nocopy']
 const PROPAGATION = /^r?(shared|slave)$/
 
@@ -109,13 +112,15 @@ function mountOf(project: Project, service: Service, field: Field): Mount {
   if (type !== 'volume') throw field.refusal(`a mount of type ${type} is not supported; use a volume or a bind mount`)
   // Compose keeps an anonymous volume when it replaces the container, so it needs a name here.
   if (source === '')
-    return { field, kind: 'volume', source: volumeOfPath('anonymous', `${service.label}${target}`), target, options }
+    return { field, kind: 'volume', source: volumeOfPath(ANONYMOUS, `${service.label}${target}`), target, options }
   const volume = namedVolume(project, field, source)
   return { field, target, options, ...volume, source: posix.join(volume.source, subpath ?? '').replace(/\/$/, '') }
 }
 
 function bindOf({ directory, variables }: Project, field: Field, source: string): Pick<Mount, 'kind' | 'source'> {
   if (source === '') throw field.mistake('expected a source')
+  if (source.length > MAX_PATH_CHARACTERS)
+    throw field.mistake(`expected a path of at most ${MAX_PATH_CHARACTERS} characters`)
   const home = variables.sources.shell.HOME ?? homedir()
   if (/^~(\/|$)/.test(source)) return { kind: 'home', source: resolve(join(home, source.slice(1))) }
   const path = resolve(field.node.scope.directory, source)

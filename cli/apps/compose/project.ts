@@ -88,6 +88,17 @@ async function envFilesOf(directory: string, { envFiles = [], shell }: ProjectOp
   return parseBoolean(shell.COMPOSE_DISABLE_ENV_FILE ?? '') ? [] : [join(directory, '.env')]
 }
 
+/** Finds a project's stack and group, without reading its services. */
+export async function identifyProject(
+  files: readonly string[],
+  options: ProjectOptions,
+): Promise<Pick<Project, 'stack' | 'group'>> {
+  const directory = dirname(files[0]!)
+  const variables = await readDotenv(sourcesOf(options.shell), await envFilesOf(directory, options))
+  const { name, group } = await identityOf(files, new Loader(directory), variables, options)
+  return { stack: stackOf(name), group }
+}
+
 export async function loadProject(files: readonly string[], options: ProjectOptions): Promise<Project> {
   const directory = dirname(files[0]!)
   const envFiles = await envFilesOf(directory, options)

@@ -1,8 +1,10 @@
 // Reads each service of a project into the content of a deploy file.
 import { readCommand, readHealthcheck } from './command.ts'
+import { credentialFilesOf } from './credential-files.ts'
 import { Draft } from './draft.ts'
 import { readEnvironment, readLabels } from './environment.ts'
 import { readExtension } from './extension.ts'
+import type { Field } from './field.ts'
 import { buildsOf, readImage } from './image.ts'
 import { dependenciesOf, inOrder, readPlacement, readRestart, whyLeftOut } from './lifecycle.ts'
 import { assertFewServices } from './loader.ts'
@@ -15,9 +17,12 @@ import type { Project } from './project.ts'
 import { Secrets } from './secrets.ts'
 import type { Image, Service } from './service.ts'
 import { softwareOf } from './software.ts'
+import { NODE_COST } from './tree.ts'
 import { refuseUnread } from './unsupported.ts'
 import type { Hidden } from './values.ts'
 import { Volumes } from './volumes.ts'
+
+const MAX_VALUES = 4096
 
 export interface ReadService extends Service {
   readonly image: Image | undefined
@@ -35,6 +40,7 @@ export function listServices(project: Project): Service[] {
   for (const [name, field] of fields)
     if (!/^[\w.-]{1,128}$/.test(name))
       throw field.mistake('expected a name of letters, digits, dot, dash or underscore')
+  for (const field of fields.values()) assertSmall(field)
   const labels = labelsOf([...fields.keys()])
   const services = [...fields].map(([name, field]) => ({
     ...{ name, field, label: labels.get(name)!, draft: new Draft(field) },
@@ -44,6 +50,17 @@ export function listServices(project: Project): Service[] {
   return inOrder(services)
 }
 
+/** Stops early at a service that no release could hold. */
+function assertSmall(service: Field): void {
+  const waiting = [service.node]
+  for (const { value, place } of waiting) {
+    if (typeof value !== 'string') for (const child of value?.values() ?? []) waiting.push(child)
+    if (waiting.length > MAX_VALUES)
+      throw service.withValue({ place }).mistake(`a service has at most ${MAX_VALUES} values`)
+  }
+  service.values.spend(NODE_COST * waiting.length, service.node.place)
+}
+
 /** Reads the settings of the `wanted` services. What cannot be honoured is left out, with a note. */
 export async function readServices(
   project: Project,
@@ -51,7 +68,7 @@ export async function readServices(
   wanted: readonly Service[],
 ): Promise<{ services: ReadService[]; secrets: ReadonlyMap<string, Hidden> }> {
   const builds = buildsOf(project, all)
-  const volumes = new Volumes(project, all)
+  const volumes = new Volumes(project, { all, wanted }, await credentialFilesOf(project, all))
   const services: ReadService[] = []
   for (const service of wanted) {
     const { field, draft } = service

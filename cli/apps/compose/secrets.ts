@@ -1,11 +1,12 @@
 // Replaces the markers in a service's settings with references to secrets, and collects the secrets' values.
+import { LIMITS } from '../../../protocol/limits.ts'
 import { HOST_VARIABLES } from '../../../protocol/settings/variables.ts'
 import { looksRandom } from './credentials.ts'
 import type { Path } from './draft.ts'
 import { secretPart, secretPrefix, secretWithHash } from './names.ts'
 import type { Project } from './project.ts'
 import type { Service } from './service.ts'
-import { type Hidden, hasMarker, isMarker, MAX_SECRET_BYTES, piecesOf } from './values.ts'
+import { type Hidden, hasMarker, isMarker, piecesOf } from './values.ts'
 
 /** The settings in which `interpolate: true` gives a dollar sign a meaning. */
 const INTERPOLATED =
@@ -88,8 +89,8 @@ export class Secrets {
       field.refuse(
         `the value at ${hidden.place} depends on a stored secret, which cannot be read back; set that variable in .env or the shell`,
       )
-    if (Buffer.byteLength(hidden.value ?? '') > MAX_SECRET_BYTES)
-      field.refuse(`the value from ${hidden.place} travels as a secret, which holds at most 16 KiB; mount it as a file`)
+    if (Buffer.byteLength(hidden.value ?? '') > LIMITS.secretValue)
+      field.refuse(`the value from ${hidden.place} travels as a secret, which holds at most 64 KiB; mount it as a file`)
     if (!this.byName.has(name)) this.byName.set(name, hidden)
     return name
   }

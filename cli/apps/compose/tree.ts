@@ -28,7 +28,7 @@ export interface Node extends Pick<Text, 'unset'> {
 
 export type Parsed = ReturnType<typeof parseYamlDocument>
 
-export function treeOf(file: string, { document, lineAt }: Parsed, scope: Scope): Node {
+export function treeOf(file: string, { document, text, lineAt }: Parsed, scope: Scope): Node {
   const { variables } = scope
   const anchors = new Map<string, Node>()
   const placeOf = (node: unknown): string => `${file}:${lineAt((isNode(node) && node.range?.[0]) || 0)}`
@@ -46,7 +46,10 @@ export function treeOf(file: string, { document, lineAt }: Parsed, scope: Scope)
     if (isMap(node)) return { value: entriesOf(node) }
     if (!isScalar(node) || node.value === null) return { value: null }
     variables.sources.values.spend(keyText(node).length, place)
-    return literalOf(node) ?? variables.expand(keyText(node), place)
+    // Unlike the library, Compose adds no line break to a block that ends the file without one.
+    const isCutOff =
+      node.type?.startsWith('BLOCK') && node.range?.[1] === text.length && !/\n *$/.test(text.slice(-200))
+    return literalOf(node) ?? variables.expand(isCutOff ? keyText(node).replace(/\n$/, '') : keyText(node), place)
   }
 
   function entriesOf({ items }: YAMLMap): Map<string, Node> {
@@ -57,8 +60,8 @@ export function treeOf(file: string, { document, lineAt }: Parsed, scope: Scope)
       if (isScalar(key) && key.anchor !== undefined) convert(key)
       const name = isScalar(key) ? keyText(key) : convert(key).value
       if (typeof name !== 'string' || name.includes('\0'))
-        throw new FleetError('bad-input', `${place}: expected a name as the key; put a value with { } in quotes`)
-      if (isScalar(key) && typeof key.value === 'symbol') inherit(inherited, convert(value, place), place)
+        throw new FleetError('bad-input', `${place}: expected a name as the key`)
+      if (isScalar(key) && typeof key.value === 'symbol') inherit(inherited, convert(value, place))
       else own.set(name, convert(value, place))
     }
     return new Map([...inherited, ...own])
@@ -68,11 +71,9 @@ export function treeOf(file: string, { document, lineAt }: Parsed, scope: Scope)
 }
 
 /** Applies a YAML merge key (`<<`). If several merged mappings define a key, the first definition wins. */
-function inherit(into: Map<string, Node>, from: Node, place: string): void {
-  for (const { value } of Array.isArray(from.value) ? from.value : [from]) {
-    if (!(value instanceof Map)) throw new FleetError('bad-input', `${place}: merge key << must refer to a mapping`)
-    for (const [key, node] of value) if (!into.has(key)) into.set(key, node)
-  }
+function inherit(into: Map<string, Node>, from: Node): void {
+  for (const { value } of Array.isArray(from.value) ? from.value : [from])
+    for (const [key, node] of value as Map<string, Node>) if (!into.has(key)) into.set(key, node)
 }
 
 /** Reads an unquoted number or boolean as Compose does: `010` is 8, `1.10` is 1.1, and `True` is true. */

@@ -3,11 +3,8 @@ import { FleetError } from '../../../protocol/errors.ts'
 
 /** Matches a marker: an index between two NULs. Input with a NUL is refused, so it cannot imitate one. */
 export const MARKER: RegExp = /\0\d+\0/g
-/** What a project may grow to through variables, `extends` and `include`. The largest real ones stay under a tenth. */
-const MAX_CHARACTERS = 8 * 1024 * 1024
-
-/** A secret's statement also holds its signature and its list of hosts. */
-export const MAX_SECRET_BYTES = 16 * 1024
+/** What a project may grow to through variables, `extends` and `include`. */
+const MAX_CHARACTERS = 6 * 1024 * 1024
 
 export type Origin = 'dotenv' | 'env_file' | 'shell' | 'file' | 'literal'
 

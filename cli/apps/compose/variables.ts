@@ -130,6 +130,8 @@ export class Variables {
       const { value: text, unset } = this.expand(template, place, each => own?.(each) ?? found.get(each))
       const parts = values.in(text)
       const value = parts.some(part => part.value === undefined) ? undefined : values.reveal(text)
+      // Searching a value for credentials costs more than copying it.
+      values.spend(2 * (value?.length ?? 0), place)
       const variable = variableOf(key, { name, value, origin: file.origin, place, unset })
       const isPath = value !== undefined && /^[./~]/.test(value)
       const inherits = !isPath && parts.some(part => part.isCredential)

@@ -1,20 +1,16 @@
 // Turns mounts into `run.volumes`, `run.files` and `run.tmpfs`. The project's files travel with the release.
 import { readdir, stat } from 'node:fs/promises'
-import { basename, posix, relative, resolve } from 'node:path'
-import { PRIVATE_KEY } from './credentials.ts'
-import { envFilePath } from './environment.ts'
-import type { Field } from './field.ts'
+import { basename, posix, relative } from 'node:path'
+import { credentialFilesIn, isComposeFile, isCredentialFile } from './credential-files.ts'
+import { Field } from './field.ts'
 import { addSecretFile } from './mounted-files.ts'
 import { isReadOnly, type Mount, mountsOf, withInherited } from './mounts.ts'
 import { volumeOfPath } from './names.ts'
 import type { Project } from './project.ts'
-import { pathBelow, pathFrom, readText } from './read-file.ts'
+import { pathBelow } from './read-file.ts'
 import type { Service } from './service.ts'
-import { childOf } from './tree.ts'
-import { MAX_SECRET_BYTES } from './values.ts'
 
 const MAX_MOUNTS = 512
-const ENV_FILE = /^\.env(\.(?!example$|sample$|template$|dist$).*)?$/
 
 const isLocal = ({ kind }: Mount): boolean => kind === 'project' || kind === 'home'
 
@@ -30,16 +26,21 @@ export class Volumes {
   readonly #mounts = new Map<string, Mount[]>()
   /** The paths that some service writes to, without those below another. Each is one volume. */
   readonly #roots: Mount[]
-  /** The files that may hold credentials. */
-  readonly #sensitive: Set<string>
 
-  /** `services` are in the order of their dependencies. Those that are left out count, so that no profile renames a volume. */
+  /** `all` is in the order of dependencies. Services that are not `wanted` count too, so that no profile renames a volume. */
   constructor(
     private readonly project: Project,
-    services: readonly Service[],
+    { all, wanted }: { readonly all: readonly Service[]; readonly wanted: readonly Service[] },
+    private readonly credentialFiles: ReadonlySet<string>,
   ) {
-    for (const service of services) {
-      const mounts = withInherited(service, mountsOf(project, service), this.#mounts)
+    // A definition that only the other services use stops no deploy.
+    const unnoted = { ...project, root: new Field(project.root.node, [], new Map()) }
+    for (const service of all) {
+      const mounts = withInherited(
+        service,
+        mountsOf(wanted.includes(service) ? project : unnoted, service),
+        this.#mounts,
+      )
       if (mounts.length > MAX_MOUNTS)
         throw mounts[MAX_MOUNTS]!.field.mistake(`a service has at most ${MAX_MOUNTS} mounts`)
       for (const { field } of mounts) field.values.spend(2048, field.node.place)
@@ -52,7 +53,6 @@ export class Volumes {
     this.#roots = [
       ...new Map(written.filter(({ source }) => !isNested(source)).map(each => [each.source, each])).values(),
     ]
-    this.#sensitive = new Set([...project.files, ...credentialFiles(project, services)])
   }
 
   async read(service: Service): Promise<void> {
@@ -73,42 +73,59 @@ export class Volumes {
       throw field.refusal(
         'files in your home directory are not sent to the fleet, whose members could all read them; move them into the project, or give an absolute path on the hosts',
       )
-    if (content === 'file' && (await this.#isSensitive(source))) {
-      if (!isReadOnly(mount))
-        field.warn('this file may hold credentials, so it is mounted as a secret, which is read-only')
-      return addSecretFile(this.project, service, { field, path: source, name: this.#fromProject(source), target })
-    }
+    if (content === 'file' && (await isCredentialFile(this.credentialFiles, source)))
+      return this.#addSecret(service, mount)
     const root = this.#roots.find(each => pathBelow(each.source, source) !== undefined)
     const volume = root && posix.join(this.#volumeOf(root), pathBelow(root.source, source)!)
     if (content === 'empty' && /\.\w{2,5}$/.test(basename(target)) && /\.\w{2,5}$/.test(basename(source)))
       field.warn(`there is no file ${this.#fromProject(source)}, so an empty directory is mounted, as under Compose`)
     // What other services write below a read-only directory must show in it.
     const inner = volume === undefined ? this.#roots.filter(each => pathBelow(source, each.source)) : []
-    if (content !== 'empty') this.#addFiles(service, mount, volume, inner)
+    if (content !== 'empty') await this.#addFiles(service, mount, volume, inner)
     else if (inner.length === 0) addVolume(service, mount, volume ?? this.#volumeOf(mount))
-    const taken = this.#mounts.get(service.name)!.map(each => each.target)
     for (const each of inner) {
       const below = posix.join(target, pathBelow(source, each.source)!)
-      if (!taken.some(other => pathBelow(target, other) && pathBelow(other, below) !== undefined))
+      if (!this.#isCovered(service, mount, below))
         await this.#readLocal(service, { ...mount, source: each.source, target: below })
     }
   }
 
-  #addFiles({ draft }: Service, mount: Mount, volume: string | undefined, inner: readonly Mount[]): void {
+  async #addFiles(service: Service, mount: Mount, volume: string | undefined, inner: readonly Mount[]): Promise<void> {
+    const { draft } = service
     const { field, source, target } = mount
-    const pattern = (path: string): string => `/${pathBelow(source, path)!.replaceAll(/[\\*?[\]]/g, '\\$&')}`
+    const { files, keys } = await credentialFilesIn(this.credentialFiles, source)
+    const pattern = (path: string): string => `/${path.replaceAll(/[\\*?[\]]/g, '\\$&')}`
     const exclude = [
-      ...[...this.#sensitive].filter(path => pathBelow(source, path)).map(pattern),
-      ...inner.map(each => `${pattern(each.source)}/*`),
+      ...[...files, ...keys].map(pattern),
+      ...inner.map(each => `${pattern(pathBelow(source, each.source)!)}/*`),
     ]
     const entry = { source: this.#fromProject(source), target, ...(exclude.length > 0 && { exclude: exclude.sort() }) }
     draft.add('run.files', volume ? { ...entry, volume, ...(isReadOnly(mount) && { readOnly: true }) } : entry, field)
     if (volume !== undefined) draft.add('run.sharedVolumes', volume.split('/')[0], field)
+    const isShown = (path: string): boolean =>
+      !this.#isCovered(service, mount, posix.join(target, path)) &&
+      !inner.some(each => pathBelow(each.source, posix.join(source, path)) !== undefined)
+    const missed = files.filter(path => !isComposeFile(path) && isShown(path))
+    if (missed.length > 0)
+      field.warn(
+        `${missed.join(', ')} may hold credentials, and is left out; if the service reads it, mount that file by itself`,
+      )
+    for (const key of keys.filter(isShown))
+      await this.#addSecret(service, { ...mount, source: posix.join(source, key), target: posix.join(target, key) })
   }
 
-  async #isSensitive(file: string): Promise<boolean> {
-    if (ENV_FILE.test(basename(file)) || this.#sensitive.has(file)) return true
-    return (await stat(file)).size <= MAX_SECRET_BYTES && PRIVATE_KEY.test((await readText(file)) ?? '')
+  #addSecret(service: Service, mount: Mount): Promise<void> {
+    const { field, source, target } = mount
+    const name = this.#fromProject(source)
+    if (!isReadOnly(mount)) field.warn(`${name} may hold credentials, so it is mounted as a secret, which is read-only`)
+    return addSecretFile(this.project, service, { field, path: source, name, target })
+  }
+
+  /** Whether another of the service's mounts lies over `path`, which is below the target of `mount`. */
+  #isCovered({ name }: Service, mount: Mount, path: string): boolean {
+    const isOver = ({ target }: Mount): boolean =>
+      Boolean(pathBelow(mount.target, target)) && pathBelow(target, path) !== undefined
+    return this.#mounts.get(name)!.some(isOver)
   }
 
   #fromProject(path: string): string {
@@ -130,15 +147,4 @@ function addVolume({ draft }: Service, mount: Mount, source: string): void {
   const options = isLocal(mount) ? [...(isReadOnly(mount) ? ['ro'] : []), 'nocopy'] : mount.options
   draft.add('run.volumes', [source, target, options.join(',')].filter(Boolean).join(':'), field)
   if (kind !== 'host') draft.add('run.sharedVolumes', source.split('/')[0], field)
-}
-
-/** Lists the project's env files and the files of its secrets. */
-function credentialFiles({ root }: Project, services: readonly Service[]): string[] {
-  const items = services.flatMap(({ field }): Field[] => field.get('env_file')?.items() ?? [])
-  const secrets = childOf(root.node, 'secrets')?.value
-  const files = [...(secrets instanceof Map ? secrets.values() : [])].flatMap(secret => {
-    const file = childOf(secret, 'file')
-    return typeof file?.value === 'string' ? pathFrom(file.scope.directory, root.values.reveal(file.value)) : []
-  })
-  return [...items.flatMap(item => item.withValue({}).attempt(envFilePath) ?? []), ...files].map(path => resolve(path))
 }

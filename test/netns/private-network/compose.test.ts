@@ -77,7 +77,7 @@ describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose projec
 
   const visit = () => outside.get(`http://${host.address}:8080/cgi-bin/visits`)
 
-  test('runs after the edits that --init suggests, and keeps its database private', async () => {
+  test('runs from the files that --init writes, and keeps its database private', async () => {
     const project = join(site.box.dir, 'shop')
     await writeFiles(project, PROJECT)
     const init = await type(`fleetctl deploy --init ${project}`)
@@ -85,10 +85,8 @@ describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose projec
     for (const file of (await readdir(project)).filter(name => name.startsWith('deploy.')))
       expect(init + (await readFile(join(project, file), 'utf8'))).not.toContain(PASSWORD)
 
-    expect(init).toMatch(/db: .* name that host in placement\.hosts/)
-    const database = join(project, 'deploy.db.yaml')
-    await writeFile(database, (await readFile(database, 'utf8')).replace(/^placement:\n/m, '$&  hosts: [host]\n'))
-    await type(`for file in ${project}/deploy.*.yaml; do echo 'rollout: { minHealthy: 200ms }' >>$file; done`)
+    for (const file of ['deploy.db.yaml', 'deploy.web.yaml'].map(name => join(project, name)))
+      await writeFile(file, `${await readFile(file, 'utf8')}rollout: { minHealthy: 200ms }\n`)
     await type(init.split('Then run:\n')[1]!)
     expect([await visit(), await visit()]).toEqual(['1', '2'])
 

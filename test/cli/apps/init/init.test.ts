@@ -54,6 +54,33 @@ test('writes a deploy file per Compose service, and prints dropped keys and next
   expect(readFileSync(file, 'utf8')).toContain('# * web.post_start: ')
 })
 
+test('a credential that is not set becomes a secret to choose, and one import stores those of .env', async () => {
+  const compose = `name: shop
+services:
+  a: { image: a, environment: [URL, API_KEY, MODE], user: $SSH_PASSWORD, cap_add: ["a,b", KILL], volumes: ["./d:/d"] }
+  b: { image: a, profiles: [b], volumes: ["./d:/d"] }`
+  const files = { 'compose.yaml': compose, '.env': 'URL=a://b:hunter2@c\nMODE=x\nSSH_PASSWORD=hunter2' }
+  const { directory, stdout } = await init(files, '.', '--format', 'json')
+  const { commands, notes } = JSON.parse(stdout.replaceAll(`${directory}/`, ''))
+  expect(commands).toEqual([
+    'fleetctl secret import .env --stack shop',
+    'fleetctl secret set API_KEY --stack shop   # API_KEY is not set; choose a value',
+    'fleetctl deploy deploy.a.yaml',
+    '# fleetctl deploy deploy.b.yaml   # only in profile b',
+  ])
+  expect(notes).toMatchObject([
+    { code: 'dropped', key: 'services.a.user' },
+    { code: 'dropped', key: 'services.a.cap_add.0' },
+    { code: 'review', text: expect.stringContaining('a, b share a volume') },
+  ])
+  const file = join(directory, 'deploy.a.yaml')
+  expect(stdout + readFileSync(file, 'utf8')).not.toContain('hunter2')
+  expect(await readDeployFile(file)).toMatchObject({
+    run: { capAdd: ['KILL'] },
+    usedSecrets: ['URL', 'API_KEY', 'MODE'],
+  })
+})
+
 test('writes nothing if any of the deploy files already exists', async () => {
   const { directory, code, stderr } = await init({ 'stack.yml': COMPOSE, 'deploy.web.yaml': 'mine' }, 'stack.yml')
   expect([code, stderr]).toEqual([6, expect.stringContaining('deploy.web.yaml exists already')])
