@@ -98,10 +98,15 @@ export function actionOf02(random: Random, value: SingleRolloutValue, now: Milli
   )
 }
 
-export function actionOf03(random: Random, value: LedgerValue, now: Millis): LedgerAction {
+export function actionOf03(
+  random: Random,
+  value: LedgerValue,
+  now: Millis,
+  layers: readonly string[] = LAYERS,
+): LedgerAction {
   if (value.format !== 3) return actionOf02(random, value, now)
   const pick = picker(random)
-  const app = appState(value, pick(...LAYERS), knownPlans)
+  const app = appState(value, pick(...layers), knownPlans)
   const { node } = randomMember(random)
   const generation = app.generation - pick(0, 0, 0, 0, 1)
   const common = { reason: pick('', 'a reason'), now }

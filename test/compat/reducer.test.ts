@@ -2,12 +2,15 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { build } from 'esbuild'
 import { beforeAll, expect, test } from 'vitest'
+import { assertDeploysStacks } from '../../daemon/rollout/operator/stacks.ts'
+import * as protocol from '../../protocol/index.ts'
 import { PHASES, type Plan, seededRandom } from '../../protocol/index.ts'
 import * as current from '../../rollout/index.ts'
 import { apply, genesis, isRefusal, type LedgerAction, type LedgerValue, type Refusal } from '../../rollout/index.ts'
 import { lastCompleted } from '../../rollout/ledger/apps/history.ts'
 import type { SingleRolloutValue } from '../../rollout/ledger/single-rollout/value.ts'
-import { knownPlans, later, NODES } from '../rollout/ledger/fixtures.ts'
+import { FLEET, knownPlans, later, NODES } from '../rollout/ledger/fixtures.ts'
+import { shop } from '../rollout/ledger/stack.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, type OldRelease, V0_2, V0_3 } from './old-build.ts'
 import { actionOf02, actionOf03 } from './random-actions.ts'
 
@@ -26,7 +29,7 @@ beforeAll(async () => void (await Promise.all([V0_2, V0_3].map(buildRelease))), 
 
 /** Imports a module of a release's source. */
 async function moduleOf<T>({ root }: OldRelease, path: string): Promise<T> {
-  const outfile = join(root, 'reducer.mjs')
+  const outfile = join(root, `${path.replaceAll('/', '-')}.mjs`)
   const entryPoints = [join(root, path)]
   await build({ entryPoints, outfile, bundle: true, packages: 'external', format: 'esm', platform: 'node' })
   return import(outfile)
@@ -120,3 +123,50 @@ test("random actions that fleetd 0.3 knows give the same results as in 0.3, and 
     ]),
   )
 }, 120_000)
+
+test('a stack is not deployed while a voter runs 0.3, which would refuse to change the ledger meanwhile', async () => {
+  const released = await moduleOf<typeof current>(V0_3, 'rollout/ledger/index.ts')
+  const { FEATURES, openPlan } = await moduleOf<typeof protocol>(V0_3, 'protocol/index.ts')
+  const { ledger } = shop().start({ db: {}, web: { healthy: [0] } })
+  const find = (node: string) =>
+    node === NODES[1] ? { name: 'old', features: FEATURES } : { name: 'new', features: protocol.FEATURES }
+  expect(() => assertDeploysStacks({ directory: { find } } as never, ledger.value)).toThrow(
+    'deploying a stack needs a newer fleetd on old, among the voters of group web',
+  )
+  const stored = released.decodeValue(current.encodeValue(ledger.value))
+  expect(released.apply(stored, { type: 'pause', reason: '', now: later(0) }, knownPlans)).toMatchObject({
+    reason: expect.stringContaining('newer fleetd (stacks)'),
+  })
+  // It may become a voter afterwards, and then needs the plans.
+  expect(openPlan(FLEET.authority, ledger.plan().bytes).id).toBe(ledger.plan().id)
+})
+
+test('fleetd 0.3 carries finished stack deploys along, and computes the same values for their apps', async () => {
+  const released = await moduleOf<typeof current>(V0_3, 'rollout/ledger/index.ts')
+  const services = {
+    db: { keep: true },
+    api: {},
+    cache: {},
+    web: { reversible: false },
+    cron: { healthy: [3] },
+  } as const
+  const stack = shop(['db', 'api', 'web', 'cron']).start(services as never)
+  stack.update('db').update('api').update('cache').update('web', 'rolledback')
+  stack.move('revert', 'cache').move('revert', 'cron').move('revert', 'api').update('api')
+  expect(stack.states()).toBe('failed done reverted reverted failed reverted')
+  const layers = stack.deploy().steps.map(({ app }) => app)
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const random = seededRandom(seed)
+    let value = released.decodeValue(current.encodeValue(stack.ledger.value))
+    expectSame(value, stack.ledger.value, 'as read by 0.3')
+    for (let step = 0; step < 50; step++) {
+      const action = actionOf03(random, value, later(step * 1_000), layers)
+      const results = [released, current].map(({ apply }) => apply(value, action, knownPlans))
+      const [old, now] = results.map(result => (isRefusal(result) ? undefined : result))
+      const where = `seed ${seed}, step ${step}: ${action.type}`
+      expectSame(now && Buffer.from(current.encodeValue(now)), old && Buffer.from(released.encodeValue(old)), where)
+      if (old !== undefined) value = old.successors === null ? old : released.successor(old)
+    }
+    expect(value).toHaveProperty('stacks', [stack.deploy()])
+  }
+})

@@ -18,6 +18,7 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(60, { data: true })).toEqual([])
   expect(violations(60, { ports: true })).toEqual([])
+  expect(violations(60, { stacks: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   // Hardly any host stays listed as failed for long enough to be dismissed. One does with this seed.
   expect(violations(1, {}, 6_291)).toEqual([])
@@ -141,6 +142,13 @@ const CAUGHT_WITH_DATA: typeof CAUGHT = [
 const CAUGHT_WITH_PORTS: typeof CAUGHT = [
   ['ports-ignored', 'P1: a replica of db is given to a host where its port', 22],
 ]
+const CAUGHT_WITH_STACKS: typeof CAUGHT = [
+  ['order-ignored', 'K1: a host flips out of order', 7],
+  ['order-ignored', 'K1: a pre-deploy command runs out of order', 13],
+  ['never-reverted', 'K1: an app did not go back', 14],
+  ['data-reverted', 'K1: an app with data went back', 20],
+  ['steps-unattended', 'K1: a deploy never ends', 6],
+]
 const NEEDS_PAUSE: Partial<Record<Broken, Options['always']>> = {
   'grant-without-re-read': 'pause-after-grant',
   'earlier-answers-count': 'pause-in-reread',
@@ -151,9 +159,10 @@ describe.runIf(SWEEP).each([
   { churn: true, rogue: false, jobs: false, caught: CAUGHT_WITH_CHURN },
   { churn: false, rogue: true, jobs: false, caught: CAUGHT_WITH_ROGUE },
   { churn: true, rogue: false, jobs: true, caught: CAUGHT_WITH_JOBS },
-])('injected bugs (churn: $churn, rogue: $rogue, jobs: $jobs)', ({ churn, rogue, jobs, caught }) => {
+  { churn: true, rogue: false, jobs: false, stacks: true, caught: CAUGHT_WITH_STACKS },
+])('injected bugs (churn: $churn, rogue: $rogue, jobs: $jobs, stacks: $stacks)', ({ caught, ...kind }) => {
   test.each(caught)('the checker reports the injected bug %s as "%s"', (broken, violation, seed) => {
-    const options = { churn, rogue, jobs, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
+    const options = { ...kind, harshReleases: broken === 'release-unbound', always: NEEDS_PAUSE[broken] }
     expect(runSchedule(seed, options).violations).toEqual([])
     const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
     expect(violations.some(text => text.startsWith(violation))).toBe(true)
@@ -175,7 +184,7 @@ test.each(CAUGHT_WITH_PORTS)(
   },
 )
 
-test('the test cases cover every injected bug and every ledger, job, placement and data invariant', () => {
+test('the test cases cover every injected bug and every ledger, job, placement, data and stack invariant', () => {
   const all = [
     ...CAUGHT,
     ...CAUGHT_WITH_CHURN,
@@ -183,10 +192,11 @@ test('the test cases cover every injected bug and every ledger, job, placement a
     ...CAUGHT_WITH_JOBS,
     ...CAUGHT_WITH_DATA,
     ...CAUGHT_WITH_PORTS,
+    ...CAUGHT_WITH_STACKS,
   ]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
-  const reported = all.flatMap(([, violation]) => violation.match(/^[DIJP]\d+/) ?? [])
+  const reported = all.flatMap(([, violation]) => violation.match(/^[DIJKP]\d+/) ?? [])
   expect(new Set(reported)).toEqual(
-    new Set(['D1', 'J1', 'P1', ...Array.from({ length: 13 }, (_, index) => `I${index + 1}`)]),
+    new Set(['D1', 'J1', 'K1', 'P1', ...Array.from({ length: 13 }, (_, index) => `I${index + 1}`)]),
   )
 })
