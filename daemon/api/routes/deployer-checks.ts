@@ -12,12 +12,14 @@ import {
   open,
   openPlan,
   POLICY,
+  planGrants,
   type Release,
 } from '../../../protocol/index.ts'
 import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
 import {
   assertMayAddAliases,
+  assertMayDeployStack,
   assertMayJoinStack,
   assertMayOffer,
   clashWarning,
@@ -93,6 +95,7 @@ export async function assertDeployerMayRun(
     const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
     if (manifest.release !== undefined && grants !== undefined)
       await checkServicesAndStack(manifest.release, group, grants, services, signal)
+    await assertMayDeployStack(plan.body, manifest.release, planGrants(trust.demand().policy, plan), services, signal)
     const actual = `${manifest.name}:${manifest.version}`
     if (version !== actual)
       throw new FleetError(
