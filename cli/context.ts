@@ -1,9 +1,11 @@
 import { FleetError } from '../protocol/errors.ts'
-import { type ApiClient, createClient, type Prover } from './connection/client.ts'
+import type { ApiClient, Prover } from './connection/client.ts'
+import { clientFor } from './connection/contexts/failover.ts'
 import { type Selection, type SelectOptions, select } from './connection/contexts/select.ts'
 import { fitted } from './output/fit.ts'
 import { createPaint, type Paint } from './output/paint.ts'
 import { showElapsed } from './output/progress.ts'
+import { plain } from './output/text.ts'
 import { keyFileOf } from './trust/keys/source.ts'
 
 /** The options that every command accepts. */
@@ -75,8 +77,10 @@ export function createContext(
   const say = (text: string): void => print(fitted(text, options.wide === true ? undefined : width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
   const closed = new AbortController()
-  const client = createClient({
-    endpoint: selection.endpoint,
+  const client = clientFor(selection, {
+    env,
+    // With --format json, a failed command's standard error must hold only the error object.
+    warn: json ? undefined : text => void stderr.write(`warning: ${plain(text)}\n`),
     prover: async () => proverOf?.(context),
     timeout,
     signal: AbortSignal.any([signal, closed.signal]),

@@ -31,7 +31,8 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     what = name
     // Run the `context` commands with the local context, so that they work even if the selected context is missing.
     const chosen = name.startsWith('context ') ? { ...options, context: LOCAL } : options
-    const context = createContext(chosen, terminal, interrupted, async own =>
+    const isForOneHost = changesOneHost(name, args.at(-1) as object) || WITHOUT_FAILOVER.includes(name)
+    const context = createContext({ ...chosen, isForOneHost }, terminal, interrupted, async own =>
       (await import('./trust/index.ts')).proverOf(own),
     )
     checkSelection(name, args.at(-1) as object, context)
@@ -79,6 +80,9 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
  * user selects it explicitly. Being the current context is not enough.
  */
 const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
+
+/** Further commands that change only the daemon's own host. They accept the current context, but only its first host. */
+const WITHOUT_FAILOVER = ['init', 'image pin', 'image unpin', 'image rm', 'image gc']
 
 const changesOneHost = (command: string, flags: object): boolean =>
   FOR_ONE_HOST.includes(command) || (command === 'tags' && ('set' in flags || 'delete' in flags))

@@ -1,5 +1,5 @@
 // Shell completion: the scripts for each shell, and the hidden `__complete` command that they call.
-import { createClient } from '../connection/client.ts'
+import { clientFor } from '../connection/contexts/failover.ts'
 import { select } from '../connection/contexts/select.ts'
 import type { Terminal } from '../context.ts'
 import { plain } from '../output/text.ts'
@@ -46,8 +46,8 @@ async function askDaemon(
   { env }: Terminal,
   interrupted: AbortSignal,
 ): Promise<Completion[]> {
-  const client = createClient({
-    endpoint: select(given, env).endpoint,
+  const client = clientFor(select(given, env), {
+    env,
     timeout: TIMEOUT_MS,
     // Limit the total time, because the request timeout excludes the SSH login. BatchMode stops ssh from prompting.
     signal: AbortSignal.any([interrupted, AbortSignal.timeout(2 * TIMEOUT_MS)]),

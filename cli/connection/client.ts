@@ -75,6 +75,8 @@ export interface ClientInit {
 }
 
 export interface OwnedClient extends ApiClient {
+  /** Asks for the daemon's info, with its own time limit. */
+  probe(timeoutMs: number): Promise<Result<'GET /v1/info'>>
   /** Ends the SSH connection, if there is one. */
   close(): Promise<void>
 }
@@ -180,17 +182,22 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
     }
   }
 
+  const ask = async <N extends PlainName>(name: N, parts: Parts, timeoutMs: number | undefined): Promise<Result<N>> => {
+    const response = await send(name, parts, timeoutMs)
+    const answer = jsonOf(await textOf(response, address), address)
+    if (response.statusCode !== 200) throw problemError(answer, response, address)
+    return answer as Result<N>
+  }
+
   return {
     address,
+    probe: timeoutMs => ask('GET /v1/info', {}, timeoutMs),
     close: async () => (await tunnel?.catch(() => undefined))?.close(),
     async call<N extends PlainName>(name: N, ...input: CallArgs<N>) {
       const activity = LONG_CALLS[name]
       const onEnd = activity === undefined ? undefined : onLongCall?.(activity)
       try {
-        const response = await send(name, input[0] ?? {}, activity === undefined ? timeout : undefined)
-        const answer = jsonOf(await textOf(response, address), address)
-        if (response.statusCode !== 200) throw problemError(answer, response, address)
-        return answer as Result<N>
+        return await ask(name, input[0] ?? {}, activity === undefined ? timeout : undefined)
       } finally {
         onEnd?.()
       }

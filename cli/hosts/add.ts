@@ -11,9 +11,9 @@ import { printWarnings } from '../output/warnings.ts'
 import { readAuthority } from '../trust/authority.ts'
 import { claim } from '../trust/init.ts'
 import { createKey, keyExists, loadKey } from '../trust/keys/store.ts'
-import { type Fleet, memberAmong, resumedFleet, saveContext, selectedFleet } from './fleet.ts'
+import { type Fleet, memberAmong, rememberHosts, resumedFleet, saveContext, selectedFleet } from './fleet.ts'
 import { type Host, logIn } from './host.ts'
-import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } from './join.ts'
+import { assertFits, assertTakesOneTimeInvites, inviteLabels, isAlive, join, type Labels } from './join.ts'
 import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
 import { enableResolver } from './resolver.ts'
 import { type EngineName, installNetworkTools } from './software.ts'
@@ -155,6 +155,13 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
     host.name,
     ready.then(info => admit(job, { host, info }, fleet, operator)),
   ])
+  const admitted = candidates.filter(({ host }) => members.some(member => member.host === host.name))
+  rememberHosts(
+    context,
+    fleet,
+    saved,
+    admitted.map(({ host }) => host.client.address),
+  )
   context.signal.throwIfAborted()
   if (context.json) context.emit({ fleet: fleet.id, context: saved ?? null, hosts: members })
   if (saved !== undefined) warnIfOverridden(context)
@@ -238,7 +245,9 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
 
 async function create(job: Job, first: { host: Host; ready: Promise<Info> }, operator: KeyPair): Promise<Fleet> {
   const { name, client } = first.host
-  const claimed = first.ready.then(info => claim(client, info.id, operator, { ...job.labels, once: true }))
+  const claimed = first.ready.then(info =>
+    claim(client, info.id, operator, { ...inviteLabels(job.labels, info), once: true }),
+  )
   const [made] = await forEach(job, [claimed], result => [name, result])
   if (made === undefined)
     throw failureOf(job, 'no fleet was created; fix or omit the failed host, and run the command again')
@@ -247,8 +256,16 @@ async function create(job: Job, first: { host: Host; ready: Promise<Info> }, ope
 }
 
 async function admit(job: Job, { host, info: before }: { host: Host; info: Info }, fleet: Fleet, operator: KeyPair) {
-  if (!(await isAlive(fleet, before.id)))
-    await join(job.context, { host, node: before.id }, { fleet, operator, labels: job.labels })
+  if (!(await isAlive(fleet, before.id))) {
+    const labels = inviteLabels(job.labels, before)
+    await join(job.context, { host, node: before.id }, { fleet, operator, labels })
+    if (labels.group === undefined && before.fleet === null)
+      printWarnings(job.context, [
+        plain(
+          `${host.name} does not get the secrets of group ${before.group}, which its own settings chose; set them with --allow-host ${before.name}, and pass --group ${before.group} for further hosts`,
+        ),
+      ])
+  }
   const { id, name, group, zone, version } = await host.client.call('GET /v1/info')
   const added = before.fleet === null
   printStep(job, `${host.name}: ${added ? 'joined' : 'is a member already,'} as ${name} in group ${group}`)

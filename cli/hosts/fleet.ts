@@ -2,7 +2,14 @@ import { resolve } from 'node:path'
 import type { Info } from '../../protocol/api/index.ts'
 import { FleetError, toFleetError } from '../../protocol/errors.ts'
 import type { ApiClient } from '../connection/client.ts'
-import { changeContexts, findContext, type NamedContext, readContexts } from '../connection/contexts/store.ts'
+import {
+  changeContexts,
+  findContext,
+  hostsOf,
+  type NamedContext,
+  readContexts,
+  withHosts,
+} from '../connection/contexts/store.ts'
 import type { Context } from '../context.ts'
 import { short } from '../output/text.ts'
 import { KEY_IN_VARIABLE } from '../trust/keys/source.ts'
@@ -76,10 +83,11 @@ export async function selectedFleet(context: Context, hosts: readonly Surveyed[]
     return await fleetAt(client, selection, expected)
   } catch (error) {
     // The daemon in the saved context is down or was reinstalled. Try to reach the same fleet through one of the hosts
-    // being added.
+    // being added, and then through the context's other hosts.
     const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
-    if (listed === undefined) throw error
-    return listed
+    if (listed !== undefined) return listed
+    if (client === context.client || selection.fallbacks.length === 0) throw error
+    return fleetAt(context.client, selection, expected)
   }
 }
 
@@ -98,6 +106,7 @@ async function fleetAt(
     throw new FleetError(
       code,
       `cannot reach the fleet${what && ` of ${what}`}, so no host was added: ${message}; select a different member with --api; ${NEW_FLEET}`,
+      { detail: { more: detail.more } },
     )
   })
   if (fleet === null && selection.source === 'local') return undefined
@@ -118,4 +127,26 @@ export function saveContext({ terminal: { env }, keyFile }: Context, fleet: Flee
   const saved: NamedContext = findContext(all, name) ?? { api: fleet.client.address, key, fleet: fleet.id }
   changeContexts(env, ({ contexts }) => ({ current: name, contexts: { ...contexts, [name]: saved } }))
   return name
+}
+
+/**
+ * Adds members to the context that the command used or saved. If --api selected the fleet, that is the first context
+ * that is known to be for it.
+ */
+export function rememberHosts(
+  { terminal: { env }, selection }: Context,
+  { id }: Fleet,
+  saved: string | undefined,
+  addresses: readonly string[],
+): void {
+  const all = readContexts(env)
+  const used = selection.source === 'address' ? undefined : selection.context?.name
+  const name = saved ?? used ?? Object.keys(all.contexts).find(each => all.contexts[each]!.fleet === id)
+  const before = name === undefined ? undefined : findContext(all, name)
+  if (before === undefined) return
+  const known = hostsOf(before)
+  const added = addresses.filter(address => !known.some(({ api }) => api === address)).map(api => ({ api }))
+  if (added.length === 0) return
+  const after = withHosts({ ...before, fleet: id }, [...known, ...added])
+  changeContexts(env, ({ contexts }) => ({ contexts: { ...contexts, [name!]: after } }))
 }

@@ -19,6 +19,15 @@ const INVITE_TTL_MS = 60 * 60_000
 const JOIN_TIMEOUT_MS = 60_000
 const POLL_MS = 200
 
+const DEFAULT_GROUP = 'default'
+
+/**
+ * Returns the labels of a host's invite. Only an invite that names a group admits the host to that group's secrets. A
+ * group that merely the host's own settings name is left out, or any host could choose whose secrets it gets.
+ */
+export const inviteLabels = (given: Labels, { group }: Info): Labels =>
+  group === DEFAULT_GROUP ? { group, ...given } : given
+
 /** Throws `refused` if the daemon belongs to another fleet, and `conflict` if it is a member with other labels. */
 export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }: Labels, name?: string): void {
   if (info.fleet === null) return

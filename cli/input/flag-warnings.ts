@@ -57,7 +57,7 @@ export function combinationWarnings(
   { options, selection }: Context,
   flags: { readonly dryRun?: true; readonly sign?: string },
 ): string[] {
-  const isTls = selection.endpoint.address.startsWith('https://')
+  const isTls = [selection.endpoint, ...selection.fallbacks].some(({ address }) => address.startsWith('https://'))
   return [
     ...ignoredFlags(options, isTls ? [] : ['apiTokenFile', 'apiFingerprint'], 'without an https:// address'),
     ...ignoredFlags(flags, flags.dryRun === true ? ['sign'] : [], 'with --dry-run'),

@@ -10,10 +10,13 @@ import {
   assertContextName,
   changeContexts,
   findContext,
+  hostsOf,
   LOCAL,
   type NamedContext,
   readContexts,
   requireContext,
+  type SavedHost,
+  withHosts,
 } from './store.ts'
 
 type Row = NamedContext & { readonly name: string; readonly current: boolean }
@@ -22,6 +25,7 @@ const COLUMNS: readonly TableColumn<Row>[] = [
   { head: 'NAME', cell: ({ name }) => name },
   { head: 'CURRENT', cell: ({ current }) => (current ? { text: 'yes', tint: 'green' } : '') },
   { head: 'API', cell: ({ api }) => api },
+  { head: 'FALLBACKS', cell: ({ fallbacks = [] }) => fallbacks.map(({ api }) => api).join(','), spare: true },
   { head: 'KEY', cell: ({ key }) => key ?? '', spare: true },
 ]
 
@@ -50,21 +54,26 @@ export function warnIfOverridden({ terminal, json }: Context): void {
     terminal.stderr.write(`warning: ${variable} is set and overrides the current context; unset it\n`)
 }
 
-/** Saves a context from command-line flags. Ignores environment variables, which may refer to another fleet. */
-export async function add(context: Context, name: string): Promise<void> {
-  const { api, key, apiTokenFile, apiFingerprint } = context.options
-  assertContextName(name)
+function addressOf({ options: { api } }: Context, what: string): string {
   if (api === undefined)
-    throw new FleetError('bad-input', `context ${name} needs an address; give one, as in --api ssh://root@alpha`)
+    throw new FleetError('bad-input', `${what} needs an address; give one, as in --api ssh://root@alpha`)
+  return api.startsWith('unix:') ? `unix:${resolve(api.slice('unix:'.length))}` : api
+}
+
+/** Reads a host from command-line flags. Ignores environment variables, which may refer to another fleet. */
+async function givenHost(context: Context, what: string): Promise<SavedHost> {
+  const { apiTokenFile, apiFingerprint } = context.options
+  const api = addressOf(context, what)
   await assertEndpoint({ address: api, fingerprint: apiFingerprint })
   if (apiTokenFile !== undefined && mayBeToken(apiTokenFile) && !existsSync(apiTokenFile))
     throw new FleetError('bad-input', notAFile('--api-token-file', 'token'))
-  const saved: NamedContext = {
-    api: api.startsWith('unix:') ? `unix:${resolve(api.slice('unix:'.length))}` : api,
-    key: key && resolve(key),
-    tokenFile: apiTokenFile && resolve(apiTokenFile),
-    fingerprint: apiFingerprint,
-  }
+  return { api, tokenFile: apiTokenFile && resolve(apiTokenFile), fingerprint: apiFingerprint }
+}
+
+export async function add(context: Context, name: string): Promise<void> {
+  const { key } = context.options
+  assertContextName(name)
+  const saved: NamedContext = { ...(await givenHost(context, `context ${name}`)), key: key && resolve(key) }
   changeContexts(context.terminal.env, all => {
     const before = findContext(all, name)
     if (before !== undefined)
@@ -75,6 +84,43 @@ export async function add(context: Context, name: string): Promise<void> {
     return { contexts: { ...all.contexts, [name]: saved } }
   })
   context.show({ name, ...saved }, () => `added context ${name}; to make it current: fleetctl context use ${name}`)
+}
+
+/** Appends a host, or updates the settings of one that the context has. */
+export async function addHost(context: Context, name: string): Promise<void> {
+  const host = await givenHost(context, 'the host to add')
+  changeHosts(context, name, hosts =>
+    hosts.some(({ api }) => api === host.api)
+      ? hosts.map(each => (each.api === host.api ? host : each))
+      : [...hosts, host],
+  )
+}
+
+export async function rmHost(context: Context, name: string): Promise<void> {
+  const address = addressOf(context, 'the host to remove')
+  changeHosts(context, name, hosts => {
+    const kept = hosts.filter(({ api }) => api !== address)
+    if (kept.length === hosts.length)
+      throw new FleetError('not-found', `context ${name} has no host ${address}; choose one of: ${listed(hosts)}`)
+    if (kept.length === 0)
+      throw new FleetError(
+        'refused',
+        `${address} is the only host of context ${name}; add another first, or run "fleetctl context rm ${name}"`,
+      )
+    return kept
+  })
+}
+
+const listed = (hosts: readonly SavedHost[]): string => hosts.map(({ api }) => api).join(', ')
+
+function changeHosts(context: Context, name: string, change: (hosts: SavedHost[]) => SavedHost[]): void {
+  if (name === LOCAL) throw new FleetError('bad-input', `the context ${LOCAL} is built in and cannot be changed`)
+  const { env } = context.terminal
+  const before = requireContext(readContexts(env), name)
+  const hosts = change(hostsOf(before))
+  const saved = withHosts(before, hosts)
+  changeContexts(env, ({ contexts }) => ({ contexts: { ...contexts, [name]: saved } }))
+  context.show({ name, ...saved }, () => `context ${name} uses ${listed(hosts)}`)
 }
 
 export async function rm(context: Context, name: string): Promise<void> {

@@ -26,6 +26,19 @@ export const CONTEXT: Group = {
       load: async () => (await actions()).add,
     },
     {
+      usage: 'add-host <name>',
+      summary: 'Add --api to a context, as a host to use when the others are unavailable',
+      example: `fleetctl context add-host staging --api ssh://root@beta
+    an https:// address takes its own --api-fingerprint and --api-token-file`,
+      load: async () => (await actions()).addHost,
+    },
+    {
+      usage: 'rm-host <name>',
+      summary: 'Remove --api from a context, without affecting that host',
+      example: 'fleetctl context rm-host staging --api ssh://root@alpha',
+      load: async () => (await actions()).rmHost,
+    },
+    {
       usage: 'rm <name>',
       summary: 'Remove a saved context, without affecting its fleet or key file',
       example: 'fleetctl context rm staging',

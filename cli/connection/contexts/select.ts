@@ -9,11 +9,15 @@ export interface SelectOptions {
   readonly apiTokenFile?: string
   readonly apiFingerprint?: string
   readonly context?: string
+  /** Set for a command that changes the daemon's own host, and so must not use another one. */
+  readonly isForOneHost?: boolean
 }
 
 /** The daemon that a command connects to, and the setting that selected it. */
 export interface Selection {
   readonly endpoint: ApiEndpoint
+  /** The context's other hosts, for when `endpoint` is unavailable. */
+  readonly fallbacks: readonly ApiEndpoint[]
   /**
    * How the daemon was selected. `address`: --api or FLEETCTL_API. `named`: --context or FLEETCTL_CONTEXT. `current`:
    * the current context. `local`: the default socket.
@@ -40,14 +44,23 @@ export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Se
   // With an explicit address, ignore the context's connection settings, so that the context's token is never sent to
   // another daemon.
   const saved = address === undefined ? context : undefined
+  const tokenFile = (options.apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || undefined
+  const fingerprint = options.apiFingerprint ?? env.FLEETCTL_API_FINGERPRINT
   const endpoint = {
     address: address ?? saved?.api ?? localAddress(env),
-    tokenFile: (options.apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || saved?.tokenFile,
-    fingerprint: options.apiFingerprint ?? env.FLEETCTL_API_FINGERPRINT ?? saved?.fingerprint,
+    tokenFile: tokenFile ?? saved?.tokenFile,
+    fingerprint: fingerprint ?? saved?.fingerprint,
   }
-  if (address !== undefined) return { endpoint, context, source: 'address' }
-  if (context === undefined) return { endpoint, context, source: 'local' }
-  return { endpoint, context, source: named === undefined ? 'current' : 'named' }
+  // Each daemon has its own certificate, so a given fingerprint does not replace that of a fallback.
+  const fallbacks = (options.isForOneHost === true ? [] : (saved?.fallbacks ?? [])).map(host => ({
+    address: host.api,
+    tokenFile: tokenFile ?? host.tokenFile,
+    fingerprint: host.fingerprint ?? fingerprint,
+  }))
+  const chosen = { endpoint, fallbacks, context }
+  if (address !== undefined) return { ...chosen, source: 'address' }
+  if (context === undefined) return { ...chosen, source: 'local' }
+  return { ...chosen, source: named === undefined ? 'current' : 'named' }
 }
 
 /** Removes FLEETCTL_API with its token and fingerprint variables, so that they are not used for another address. */

@@ -3,14 +3,32 @@ import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
 
-/** The saved connection settings for one fleet. Keys and tokens are stored only as file paths. */
-export interface NamedContext {
+/** How to reach one daemon. The token is stored only as a file path. */
+export interface SavedHost {
   readonly api: string
-  readonly key?: string | undefined
   readonly tokenFile?: string | undefined
   readonly fingerprint?: string | undefined
-  /** The fleet's id, if `host add` saved the context. */
+}
+
+/** The saved connection settings for one fleet. Its own address is the first host, the only one that 0.3 reads. */
+export interface NamedContext extends SavedHost {
+  /** The path of the key file. */
+  readonly key?: string | undefined
+  /** The fleet's id, if `host add` has used the context. */
   readonly fleet?: string | undefined
+  /** The other hosts, in the order in which they are tried. */
+  readonly fallbacks?: readonly SavedHost[] | undefined
+}
+
+export const hostsOf = ({ api, tokenFile, fingerprint, fallbacks = [] }: NamedContext): SavedHost[] => [
+  { api, tokenFile, fingerprint },
+  ...fallbacks,
+]
+
+/** Replaces the context's hosts. `hosts` must not be empty. */
+export function withHosts(context: NamedContext, [first, ...others]: readonly SavedHost[]): NamedContext {
+  const { api, tokenFile, fingerprint } = first!
+  return { ...context, api, tokenFile, fingerprint, fallbacks: others.length === 0 ? undefined : others }
 }
 
 export interface Contexts {
@@ -53,12 +71,19 @@ function checked(value: Partial<Contexts> | null): Contexts {
     throw new Error('"contexts" must be an object')
   if (typeof (value.current ?? '') !== 'string') throw new Error('"current" must be a name')
   for (const [name, each] of Object.entries(value.contexts)) {
-    if (typeof each?.api !== 'string') throw new Error(`context ${name} has no "api"`)
-    for (const field of ['key', 'tokenFile', 'fingerprint', 'fleet'] as const)
-      if (each[field] !== undefined && typeof each[field] !== 'string')
-        throw new Error(`"${field}" of context ${name} must be a string`)
+    checkFields(each, `context ${name}`)
+    const { fallbacks = [] } = each
+    if (!Array.isArray(fallbacks)) throw new Error(`"fallbacks" of context ${name} must be a list`)
+    for (const host of fallbacks) checkFields(host, `a fallback of context ${name}`)
   }
   return value as Contexts
+}
+
+function checkFields(value: NamedContext | null, what: string): void {
+  if (typeof value?.api !== 'string') throw new Error(`${what} has no "api"`)
+  for (const field of ['key', 'tokenFile', 'fingerprint', 'fleet'] as const)
+    if (value[field] !== undefined && typeof value[field] !== 'string')
+      throw new Error(`"${field}" of ${what} must be a string`)
 }
 
 /** Updates the contexts file atomically. If the file is a symbolic link, its target is replaced. */

@@ -1,6 +1,6 @@
 import { lstat, readdir, rm } from 'node:fs/promises'
-import { homedir } from 'node:os'
-import { isAbsolute, join } from 'node:path'
+import { join } from 'node:path'
+import { userCachePath } from '../../user-cache.ts'
 
 /** Matches the file name of a cache entry, or of a temporary file left behind by a killed process. */
 const FILE_NAME = /^[0-9a-f]{64}(\.[0-9a-f-]{36})?$/
@@ -13,13 +13,7 @@ export interface CacheLimits {
 /** Returns the path of the named cache, or undefined if caching is off or the user has no cache directory. */
 export function cacheDirectory(env: NodeJS.ProcessEnv, name: string): string | undefined {
   if (/^(off|no|false|0)$/i.test(env.FLEETCTL_BUILD_CACHE?.trim() ?? '')) return undefined
-  try {
-    const base = isAbsolute(env.XDG_CACHE_HOME ?? '') ? env.XDG_CACHE_HOME! : join(env.HOME ?? homedir(), '.cache')
-    return isAbsolute(base) ? join(base, 'fleetctl', name) : undefined
-  } catch {
-    // `homedir` throws for a user without an entry in /etc/passwd.
-    return undefined
-  }
+  return userCachePath(env, name)
 }
 
 /** Removes the entries with the oldest mtimes until the directory is within the limits. */

@@ -57,7 +57,8 @@ test('creates a fleet on the first host and adds the other hosts to it', async (
     expect(readdirSync(host.root).filter(name => name.startsWith('fleetd-'))).toEqual([])
   }
   expect([alpha, beta].map(host => host.log().includes('sudo -n'))).toEqual([false, true])
-  expect(contexts()).toEqual({ current: 'default', contexts: { default: { api: 'ssh://root@alpha', key, fleet } } })
+  const saved = { api: 'ssh://root@alpha', key, fleet, fallbacks: [{ api: 'ssh://admin@beta' }] }
+  expect(contexts()).toEqual({ current: 'default', contexts: { default: saved } })
   expect(world.logins().join()).not.toContain('fleet1.')
   expect(world.logins().filter(line => !line.includes('ControlMaster=no'))).toHaveLength(2)
   expect(world.pids().filter(isRunning)).toEqual([])
@@ -91,6 +92,16 @@ test('adds a host with a warning if its DNS resolver cannot be set up', async ()
     code: 0,
     stderr: expect.stringMatching(/names under \.fleet will not resolve.*port 53 is in use/),
   })
+})
+
+test("without --group, a host's invite is for the default group, but never for a group that the host only claims", async () => {
+  const plain: StandInHost = await world.host('plain', {
+    'GET /v1/info': async (...call) => ({ ...(await plain.fake.handlers['GET /v1/info'](...call)), group: 'default' }),
+  })
+  await add(['alpha'])
+  const { stderr } = await add(['plain', 'beta'])
+  expect([plain, beta].map(({ tokens }) => tokens[0]!.invite.body.group)).toEqual(['default', undefined])
+  expect(stderr).toMatch(/^warning: beta .* secrets of group web.*--allow-host/)
 })
 
 test('fails if the host is already a member of another group', async () => {
@@ -170,6 +181,7 @@ test.each([[['beta']], [['beta', 'alpha']]])(
 test("connects through another member when the context's host is down", async () => {
   const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
   await add(['alpha', 'beta', 'gamma'])
+  for (const name of ['beta', 'gamma']) await world.ctl(['context', 'rm-host', 'default', '--api', `ssh://${name}`])
   rmSync(alpha.root, { recursive: true })
   world.cutOff.add(beta.fake)
   expect((await add(['beta', 'delta'])).stderr).toContain('cannot reach the fleet of context default')
@@ -177,12 +189,23 @@ test("connects through another member when the context's host is down", async ()
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
+test("adds each new member to the context once, also while the context's first host is down", async () => {
+  await world.host('gamma')
+  await add(['alpha', 'beta'])
+  rmSync(alpha.root, { recursive: true })
+  expect((await add(['gamma', 'down'])).stderr).toContain('ssh to down failed')
+  expect((await add(['beta', 'gamma'])).code).toBe(0)
+  expect(contexts().contexts.default?.fallbacks).toEqual([{ api: 'ssh://beta' }, { api: 'ssh://gamma' }])
+})
+
 test('adds a reinstalled host through another member if the fleetctl context points to that host', async () => {
   await world.host('gamma')
   await add(['alpha', 'beta', 'gamma'])
-  alpha.fake.authority = undefined
-  expect((await add(['alpha', 'beta'])).code).toBe(0)
-  expect(alpha.fake.authority).toMatchObject({ fleet: beta.fake.authority!.fleet })
+  for (const hosts of [['alpha', 'beta'], ['alpha']]) {
+    alpha.fake.authority = undefined
+    expect((await add(hosts)).code).toBe(0)
+    expect(alpha.fake.authority).toMatchObject({ fleet: beta.fake.authority!.fleet })
+  }
 })
 
 test('refuses to add a host while any member runs fleetd 0.1', async () => {

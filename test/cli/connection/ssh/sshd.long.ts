@@ -1,9 +1,11 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { type AddressInfo, createServer } from 'node:net'
 import { userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Daemon, FLEETCTL, fleetctl, type Sandbox, sandbox } from '../../../support/daemons.ts'
 import { lacks } from '../../../support/needs.ts'
 import { freePort } from '../../../support/ports.ts'
@@ -93,6 +95,24 @@ describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
       follow.kill('SIGKILL')
     }
     await eventually('ssh and the relay to end', () => running().length === 0)
+  })
+
+  test('a context gives up on a silent host long before the usual timeout, and the next command skips it', async () => {
+    let attempts = 0
+    const silent = createServer(socket => {
+      attempts += 1
+      socket.resume()
+    }).listen(0, '127.0.0.1')
+    onTestFinished(() => void silent.close())
+    await once(silent, 'listening')
+    const { port } = silent.address() as AddressInfo
+    await fleetctl(['context', 'add', 'both', '--api', `ssh://silent:${port}`], env)
+    await fleetctl(['context', 'add-host', 'both', '--api', `ssh://alpha${daemon.socket}`], env)
+    for (const cause of ['timed out', 'in the last few minutes']) {
+      const result = await fleetctl(['--context', 'both', '--timeout', '15s', 'members'], env)
+      expect(result).toMatchObject({ code: 0, stderr: expect.stringContaining(cause) })
+    }
+    expect(attempts).toBe(1)
   })
 
   test("an unknown host key is refused with ssh's own message", async () => {
