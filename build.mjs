@@ -1,9 +1,20 @@
 // Builds dist/fleetd.js and dist/fleetctl.js as bundles, so that they start fast.
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
-// `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
+// `--out DIR` builds into DIR instead, and `--version V` sets the version that the programs report.
 // `--list-inputs` keeps no build, and prints the files that have code in the bundles.
 import { spawnSync } from 'node:child_process'
-import { chmodSync, copyFileSync, cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join, relative, resolve } from 'node:path'
@@ -61,42 +72,52 @@ if (import.meta.filename === process.argv[1]) {
     options: {
       install: { type: 'boolean' },
       'list-inputs': { type: 'boolean' },
-      'self-contained': { type: 'string' },
+      out: { type: 'string' },
       version: { type: 'string' },
     },
   })
   if (values.install && !isInstalled('.')) installDependencies()
-  const selfContained = values['self-contained']
   if (values['list-inputs']) await listInputs()
-  else if (selfContained !== undefined) await bundlePrograms(selfContained, shellHeader(), values.version)
-  else
-    await replaceDist(async outdir => {
-      // Use a plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start. Only the
-      // self-contained build needs the wrapper, to find its bundled Node.
-      await bundlePrograms(outdir, '#!/usr/bin/env node', values.version)
-      await bundleNative(outdir)
-    })
+  else if (values.out !== undefined) await bundlePrograms(values.out, values.version)
+  else await replaceDist(outdir => bundlePrograms(outdir, values.version))
 }
 
 /**
  * @param {string} outdir
- * @param {string} controlHeader the lines that make fleetctl executable
  * @param {string} [version] instead of package.json's
  */
-async function bundlePrograms(outdir, controlHeader, version) {
-  await bundleDaemon(join(outdir, 'fleetd.js'), {}, version)
+async function bundlePrograms(outdir, version) {
+  await bundleAgent(outdir, { version })
   copyLauncher(outdir)
   cpSync('protocol/schemas', join(outdir, 'schemas'), { recursive: true })
-  await bundleControl(outdir, controlHeader, version)
-  await bundlePage(join(outdir, 'page'))
+  await bundleControl(outdir, version)
+  writeSystemFiles(outdir)
+}
+
+/**
+ * Adds what fleetctl needs to assemble a package from the build (cli/hosts/package): the units and scripts, a fleetctl
+ * that prefers the Node beside it, and the list of files. The list leaves out native modules, since few are for hosts.
+ * @param {string} outdir
+ */
+function writeSystemFiles(outdir) {
+  const system = join(outdir, 'system')
+  for (const source of ['packaging/debian', 'packaging/tarball']) cpSync(source, system, { recursive: true })
+  copyFileSync('LICENSE', join(system, 'LICENSE'))
+  const control = readFileSync(join(outdir, 'fleetctl.js'), 'utf8').replace(/^.*/, () => shellHeader())
+  writeFileSync(join(system, 'fleetctl.js'), control, { mode: 0o755 })
+  const modes = readdirSync(outdir, { recursive: true, encoding: 'utf8' })
+    .sort()
+    .map(path => ({ path, stats: statSync(join(outdir, path)) }))
+    .filter(({ path, stats }) => stats.isFile() && !path.endsWith('.node'))
+    .map(({ path, stats }) => [path, stats.mode & 0o100 ? 0o755 : 0o644])
+  writeFileSync(join(system, 'files.json'), JSON.stringify(Object.fromEntries(modes)))
 }
 
 async function listInputs() {
   inputs = new Set()
   const outdir = mkdtempSync(join(tmpdir(), 'fleetd-inputs-'))
   try {
-    await bundlePrograms(outdir, shellHeader())
-    await bundleNative(outdir)
+    await bundlePrograms(outdir)
   } finally {
     rmSync(outdir, { recursive: true })
   }
@@ -352,7 +373,7 @@ export async function bundleJob(source, outfile, version = undefined) {
 /**
  * Builds an image of fleetd for the `agent` driver: the daemon, its separate modules, the page and the native module.
  * @param {string} directory
- * @param {{ version?: string, instead?: Record<string, string> }} [options]
+ * @param {{ version?: string | undefined, instead?: Record<string, string> }} [options]
  */
 export async function bundleAgent(directory, { version, instead } = {}) {
   await bundleDaemon(join(directory, 'fleetd.js'), instead, version)
@@ -363,9 +384,8 @@ export async function bundleAgent(directory, { version, instead } = {}) {
 /**
  * Writes classic-level into `directory`/node_modules: its JavaScript as one bundle, and its native modules.
  * @param {string} directory
- * @param {readonly string[]} [modules] paths in that package; by default all NATIVE_MODULES that it has
  */
-export async function bundleNative(directory, modules = undefined) {
+async function bundleNative(directory) {
   const name = 'classic-level'
   const from = join(import.meta.dirname, 'node_modules', name)
   const into = join(directory, 'node_modules', name)
@@ -373,7 +393,7 @@ export async function bundleNative(directory, modules = undefined) {
   await build({ ...common(version), entryPoints: [join(from, 'index.js')], outdir: into, format: 'cjs' })
   writeFileSync(join(into, 'package.json'), `${JSON.stringify({ name, version, main: 'index.js' })}\n`)
   const present = NATIVE_MODULES.filter(path => existsSync(join(from, path)))
-  for (const path of modules ?? present) cpSync(join(from, path), join(into, path), { recursive: true })
+  for (const path of present) cpSync(join(from, path), join(into, path), { recursive: true })
 }
 
 /** @param {string} outdir */
@@ -385,10 +405,9 @@ function copyLauncher(outdir) {
 /**
  * Bundles fleetctl, split at its dynamic imports so that quick commands do not load schemas and archive formats.
  * @param {string} outdir
- * @param {string} header the lines that make it executable
  * @param {string} [version] instead of package.json's
  */
-async function bundleControl(outdir, header, version) {
+async function bundleControl(outdir, version) {
   await build({
     ...common(version),
     entryPoints: { fleetctl: 'cli/main.ts' },
@@ -401,7 +420,8 @@ async function bundleControl(outdir, header, version) {
     // code that all commands share into one file instead of a dozen, each of which takes a millisecond to load.
     inject: ['cli/run.ts'],
     plugins: [commanderWithoutProcesses()],
-    banner: { js: `${header}\n${FROM_COMMONJS}` },
+    // A plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start.
+    banner: { js: `#!/usr/bin/env node\n${FROM_COMMONJS}` },
   })
   chmodSync(`${outdir}/fleetctl.js`, 0o755)
 }

@@ -16,23 +16,14 @@ interface Library {
 
 /**
  * Generates a CycloneDX bill of materials with npm. The serial number is removed and the time and name are replaced, so
- * that the output is reproducible. `nodeVersion` is the version of the bundled Node, if any.
+ * that the output is reproducible.
  */
-export function sbom(nodeVersion?: string): string {
+export function sbom(): string {
   const flags = ['--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--package-lock-only', '--include', 'dev']
   const document = onlyBundled(JSON.parse(run('npm', ['sbom', ...flags])) as Document)
   delete document.serialNumber
   document.metadata.timestamp = new Date(Number(sourceDate()) * 1000).toISOString()
   document.metadata.component.name = MANIFEST.name
-  if (nodeVersion !== undefined)
-    document.components.push({
-      'bom-ref': `node@${nodeVersion}`,
-      type: 'platform',
-      name: 'node',
-      version: nodeVersion,
-      purl: `pkg:generic/node@${nodeVersion}`,
-      licenses: [{ license: { id: 'MIT' } }],
-    })
   return `${JSON.stringify(document, null, 2)}\n`
 }
 

@@ -11,12 +11,11 @@ import { printWarnings } from '../output/warnings.ts'
 import { readAuthority } from '../trust/authority.ts'
 import { claim } from '../trust/init.ts'
 import { createKey, keyExists, loadKey } from '../trust/keys/store.ts'
+import { type EquipOptions, equip } from './equip.ts'
 import { type Fleet, memberAmong, rememberHosts, resumedFleet, saveContext, selectedFleet } from './fleet.ts'
 import { type Host, logIn } from './host.ts'
 import { assertFits, assertTakesOneTimeInvites, inviteLabels, isAlive, join, type Labels } from './join.ts'
-import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
-import { enableResolver } from './resolver.ts'
-import { type EngineName, installNetworkTools } from './software.ts'
+import { type PackageSource, packageSource } from './packages.ts'
 
 /**
  * The maximum number of concurrent logins or uploads. By default, sshd (such as on a shared bastion) starts dropping
@@ -24,15 +23,13 @@ import { type EngineName, installNetworkTools } from './software.ts'
  */
 const CONCURRENCY = 8
 
-interface Options {
+interface Options extends EquipOptions {
   readonly group?: string
   readonly zone?: string
   readonly name?: string
   readonly tag?: Readonly<Record<string, string>>
   readonly package?: readonly string[]
   readonly newFleet?: string
-  readonly resolver?: boolean
-  readonly engine?: EngineName
 }
 
 /** The state of one `host add` invocation. */
@@ -40,7 +37,7 @@ interface Job {
   readonly context: Context
   readonly options: Options
   readonly labels: Labels
-  readonly packages: readonly DebianPackage[]
+  readonly packageFor: PackageSource
   readonly failures: { readonly host: string; readonly error: FleetError }[]
 }
 
@@ -59,9 +56,8 @@ export async function add(context: Context, addresses: readonly string[], option
   const labels = labelsOf(options)
   if (options.newFleet !== undefined) assertContextName(options.newFleet)
   setMaxListeners(0, context.signal) // each ssh process adds an abort listener
-  const packages = await (options.package === undefined ? findPackages() : givenPackages(options.package))
-  if (options.package !== undefined) printWarnings(context, shadowedPackages(packages))
-  const job: Job = { context, options, labels, packages, failures: [] }
+  const packageFor = await packageSource(context, options.package)
+  const job: Job = { context, options, labels, packageFor, failures: [] }
   const hosts = await logInAll(job, targets)
   try {
     const candidates = await forEach(job, hosts, host => [host.name, survey(job, host)])
@@ -118,16 +114,17 @@ async function logInAll(job: Job, targets: readonly SshTarget[]): Promise<Host[]
   return forEach(job, targets, target => [nameOf(target), limit(logIn, target, job.context)])
 }
 
-async function survey({ packages, options }: Job, host: Host): Promise<Candidate> {
-  const deb = packageFor(packages, host.architecture)
-  if (host.installed === undefined) {
-    if (deb === undefined) throw noPackage(host.architecture, options.package)
+async function survey({ packageFor }: Job, host: Host): Promise<Candidate> {
+  const { installed, hasJoined } = host.system
+  const offered = packageFor(host.system)
+  if (installed === undefined) {
+    if (offered instanceof FleetError) throw offered
     return { host, info: undefined }
   }
   // Start the daemon to learn which fleet it belongs to. Ignore a failure to start if the host has never joined a fleet
   // and is about to get another package version, which may fix the failure.
   const info = await host.start().catch((error: unknown) => {
-    if (host.hasJoined || deb === undefined || deb.version === host.installed) throw error
+    if (hasJoined || offered instanceof FleetError || offered.version === installed) throw error
     return undefined
   })
   return { host, info }
@@ -216,17 +213,19 @@ async function operatorKey(context: Context, { id, client }: Fleet): Promise<Key
 
 /** Installs and starts the daemon. An existing member keeps its version, because upgrading it requires a rollout. */
 async function prepare(job: Job, { host, info: before }: Candidate, fleet: string | undefined): Promise<Info> {
-  const { name, engine } = job.options
+  const { name } = job.options
+  const { installed } = host.system
   const say = (text: string): void => printStep(job, `${host.name}: ${text}`)
   let info = before
-  const deb = packageFor(job.packages, host.architecture)
-  const differs = deb !== undefined && (host.installed === undefined || deb.version !== host.installed)
+  const offered = job.packageFor(host.system)
+  const differs = !(offered instanceof FleetError) && (installed === undefined || offered.version !== installed)
   if (differs && info?.fleet == null) {
-    printStep(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
-    await host.install(deb, say)
+    const { title, bytes } = await offered.load()
+    say(`installing ${title} (${size(bytes.length)})`)
+    await host.install(bytes, say)
     info = undefined
-  } else if (differs && deb.version !== undefined && info?.fleet === fleet)
-    printStep(job, `${host.name}: keeping fleetd ${host.installed}; to upgrade a member, use "fleetctl upgrade"`)
+  } else if (differs && offered.version !== undefined && info?.fleet === fleet)
+    say(`keeping fleetd ${installed}; to upgrade a member, use "fleetctl upgrade"`)
   info ??= await host.start()
   // A new installation can already be in a fleet, if an earlier package was removed without purging its data.
   if (info.fleet !== null && fleet === undefined)
@@ -235,11 +234,7 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
       `no fleet was created because the host's existing data directory belongs to fleet ${short(info.fleet)}; if you run the command again, it will use that fleet`,
     )
   if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
-  if (engine !== undefined) await host.installEngine(engine, say)
-  if (info.fleet === null || engine !== undefined) await installNetworkTools(job.context, host, say)
-  // Enable the DNS resolver before the host joins, so that even the first containers on the host use the resolver.
-  // Existing members are left unchanged.
-  if (info.fleet === null && job.options.resolver !== false) await enableResolver(job.context, host)
+  await equip(job.context, { host, isNew: info.fleet === null }, job.options, say)
   return name === undefined || info.name === name ? info : host.rename(name)
 }
 

@@ -7,7 +7,7 @@ export const HOST: Group = {
   commands: [
     {
       usage: 'add <user@host...>',
-      summary: 'Install fleetd on Debian hosts and add them to the fleet, creating it if there is none',
+      summary: 'Install fleetd on hosts and add them to the fleet, creating it if there is none',
       flags: [
         { flags: '--group <group>', help: 'their group (default: default)' },
         { flags: '--zone <zone>', help: 'their zone (default: default)' },
@@ -15,14 +15,15 @@ export const HOST: Group = {
         { flags: '--tag <key=value>', help: 'set this tag on the added hosts (repeatable)', parse: pair },
         {
           flags: '--package <file>',
-          help: 'the Debian package to install; repeat for each architecture (default: fleetd_*_ARCH.deb in ., ./packages or the fleetd source tree)',
+          help: "the Debian package or tarball to install; repeat for each kind of host (default: fleetd_*_ARCH.deb in ., ./packages or the fleetd source tree, or else this fleetctl's own files)",
           parse: collect,
         },
         {
           flags: '--engine <engine>',
-          help: 'install podman or docker on the hosts that have neither, including existing members',
+          help: 'install podman or docker on the hosts that have neither, including existing members (default for new hosts: podman, or docker where the distribution has no podman)',
           parse: oneOf('podman', 'docker'),
         },
+        { flags: '--no-engine', help: 'do not install a container engine' },
         {
           flags: '--no-resolver',
           help: "do not configure the hosts' DNS resolver; they then cannot resolve names under .fleet",
@@ -64,7 +65,7 @@ export const UPGRADE: Spec = {
     { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
     { flags: '--sign <file>', help: "save one group's signed plan for other operators to approve" },
   ],
-  example: `fleetctl upgrade fleetd_0.3.0_amd64.deb
-    takes a Debian package, a tarball or a directory (default: this fleetctl's own); exits with 3 after a rollback`,
+  example: `fleetctl upgrade
+    rolls out this fleetctl's version, or a given Debian package, tarball or directory; exits with 3 after a rollback`,
   load: async () => (await import('./upgrade/index.ts')).upgrade,
 }

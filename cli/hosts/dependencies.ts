@@ -15,7 +15,8 @@ export const APT = `${WHEN_FREE}
 apt_get() { apt-get --quiet --yes "$@" >&2; }
 apt_errors() {
   printf '%s\\n' "$errors" |
-    sed -nE '/held broken packages/d; /^E: |^W: Failed to fetch|Depends: /p; /will be REMOVED/{N;s/\\n +/ /p}' | head -n 4
+    sed -nE '/held broken packages/d; /^E: |^W: Failed to fetch|Depends: /p; /will be REMOVED/{N;s/\\n +/ /p}' |
+    awk '!/Failed to fetch/ || !seen[$1]++' | head -n 4
 }`
 
 /** Defines the shell function `unmet_dependencies FILE`, which prints one on each line. */

@@ -1,4 +1,3 @@
-import { createReadStream } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -13,25 +12,20 @@ import { addressOf, nameOf, type SshTarget, startScript } from '../connection/ss
 import type { Context } from '../context.ts'
 import { dependencyReporter } from './dependencies.ts'
 import { LOCK_TIMEOUT_S, lockReporter } from './dpkg-lock.ts'
-import type { DebianPackage } from './packages.ts'
-import { ENABLE_RESOLVER } from './resolver.ts'
-import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
+import { ENABLE_RESOLVER, INSTALL, RENAME, RUN_AS_ROOT, START } from './scripts.ts'
 import { type EngineName, INSTALL_ENGINE, INSTALL_NETWORK_TOOLS, stepReporter } from './software.ts'
+import { SURVEY, type System, systemOf } from './survey.ts'
 
 /** A host that fleetctl is logged in to. All its operations share one SSH connection. */
 export interface Host {
   readonly name: string
-  readonly architecture: string
-  /** The version of the fleetd package that the host had when fleetctl logged in, if any. */
-  readonly installed: string | undefined
-  /** Whether the host's data directory shows that it has joined a fleet. */
-  readonly hasJoined: boolean
+  readonly system: System
   readonly client: ApiClient
   /** Uploads and installs the package. `say` reports missing dependencies, and waits for dpkg's lock. */
-  install(deb: DebianPackage, say: (text: string) => void): Promise<void>
+  install(bytes: Buffer, say: (text: string) => void): Promise<void>
   installNetworkTools(say: (text: string) => void): Promise<void>
-  /** Does nothing if the host has either engine. */
-  installEngine(engine: EngineName, say: (text: string) => void): Promise<void>
+  /** Does nothing if the host has either engine. By default, it installs the one that suits the distribution. */
+  installEngine(engine: EngineName | undefined, say: (text: string) => void): Promise<void>
   /** Starts the daemon if it is not already running, and waits until it responds. */
   start(): Promise<Info>
   /** Restarts the daemon with another node name. */
@@ -53,7 +47,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
   const removeDir = (): Promise<void> => rm(dir, { recursive: true, force: true })
   try {
     const master = startScript(target, SURVEY, [], { env, signal, flags: shared('yes') })
-    const [architecture = '', membership, installed] = await master.ready()
+    const system = systemOf(await master.ready())
     const ssh = { env, flags: shared('no') }
     const client = createClient({ endpoint: { address: addressOf(target) }, timeout: REQUEST_TIMEOUT_MS, signal, ssh })
     const run = async (
@@ -72,21 +66,25 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
       if (error !== undefined) throw error
     }
-    const runApt = (script: string, say: (text: string) => void, ...args: string[]): Promise<void> =>
-      run(script, [`${LOCK_TIMEOUT_S}`, ...args], undefined, [lockReporter(say), stepReporter(say)])
+    const runInstaller = (
+      script: string,
+      say: (text: string) => void,
+      args: string[],
+      input?: Readable,
+    ): Promise<void> =>
+      run(script, [`${LOCK_TIMEOUT_S}`, system.manager, ...args], input, [
+        lockReporter(say),
+        dependencyReporter(say),
+        stepReporter(say),
+      ])
     return {
       name: nameOf(target),
-      architecture,
-      installed,
-      hasJoined: membership === 'joined',
+      system,
       client,
-      install: ({ bytes, path }, say) =>
-        run(INSTALL, [`${bytes}`, installed ?? '', `${LOCK_TIMEOUT_S}`], createReadStream(path), [
-          lockReporter(say),
-          dependencyReporter(say),
-        ]),
-      installNetworkTools: say => runApt(INSTALL_NETWORK_TOOLS, say),
-      installEngine: (engine, say) => runApt(INSTALL_ENGINE, say, engine),
+      install: (bytes, say) =>
+        runInstaller(INSTALL[system.format], say, [`${bytes.length}`, system.installed ?? ''], Readable.from([bytes])),
+      installNetworkTools: say => runInstaller(INSTALL_NETWORK_TOOLS, say, []),
+      installEngine: (engine, say) => runInstaller(INSTALL_ENGINE, say, [engine ?? '']),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
       enableResolver: () => run(ENABLE_RESOLVER, []),

@@ -34,7 +34,7 @@ export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }
   if (info.fleet !== fleet)
     throw new FleetError(
       'refused',
-      `the host belongs to fleet ${short(info.fleet)}, not to ${short(fleet)}; to move it, run "fleetctl leave" and "dpkg --purge fleetd" there, which deletes its data`,
+      `the host belongs to fleet ${short(info.fleet)}, not to ${short(fleet)}; to move it, run "fleetctl leave" there, and then "dpkg --purge fleetd" or "/usr/share/fleetd/uninstall --purge", which deletes its data`,
     )
   const differences = [
     ['group', info.group, group],

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { programsOf } from '../../cli/hosts/package/programs.ts'
 import { copyCheckout } from '../support/checkout.ts'
 import { deployHello } from './support.ts'
 
@@ -35,28 +36,37 @@ let packing: Promise<string> | undefined
 const packed = (): Promise<string> =>
   (packing ??= run(repository, ['npm', 'pack', '--silent', '--pack-destination', dir]).then(name => join(dir, name)))
 
-test(
-  'an npm install from a git URL can deploy the example app',
-  async () => {
-    const prefix = join(dir, 'from git')
-    await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`])
-    expect(lstatSync(join(prefix, 'lib/node_modules/@fleetd/fleetd')).isDirectory()).toBe(true)
+test.each([10, 11])(
+  'npm %i installs from a git URL, also over an earlier install, all that a host and the example app need',
+  async major => {
+    const prefix = join(dir, `from git ${major}`)
+    const tools = join(dir, `npm-${major}`)
+    await run(dir, ['npm', 'install', '--prefix', tools, `npm@${major}`])
+    const PATH = `${tools}/node_modules/.bin:${process.env.PATH}`
+    expect(await run(dir, ['npm', '--version'], { PATH })).toMatch(new RegExp(`^${major}\\.`))
+    const installed = join(prefix, 'lib/node_modules/@fleetd/fleetd')
+    for (const _ of [1, 2]) {
+      await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`], { PATH })
+      expect(lstatSync(installed).isDirectory()).toBe(true)
+    }
     expect(await deployHello(join(prefix, 'bin'))).toMatchObject({ answer: 'Hello from alone\n' })
+    const recipe = { version: '1.0.0', architecture: 'arm64', runtime: undefined, date: new Date() } as const
+    expect([...programsOf({ ...recipe, build: join(installed, 'dist') }).keys()]).toContain('man/man8/fleetd.8')
   },
   TIMEOUT_MS,
 )
 
 test(
-  'npm pack in a fresh clone includes only the programs, man pages, schemas and licences',
+  'npm pack in a fresh clone includes only the programs, units, man pages, schemas and licences',
   async () => {
     const files = (await run(dir, ['tar', '-tzf', await packed()]))
       .split('\n')
       .map(file => file.replace('package/', ''))
     const named = ['LICENSE', 'README.md', 'package.json', 'dist/THIRD-PARTY.txt', 'dist/sbom.cdx.json']
     named.push('dist/schemas/fleetd-deploy.schema.json', 'dist/schemas/fleetd.schema.json')
-    named.push('dist/man/fleetctl.1', 'dist/man/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
+    named.push('dist/man/man1/fleetctl.1', 'dist/man/man8/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
     const kinds =
-      /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|node_modules\/classic-level\/.+)$/
+      /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|system\/.+|node_modules\/classic-level\/.+)$/
     expect(files.filter(file => !kinds.test(file)).toSorted()).toEqual(named.toSorted())
 
     const { components } = JSON.parse(readFileSync(join(repository, 'dist/sbom.cdx.json'), 'utf8'))

@@ -174,18 +174,6 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
       expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
   })
 
-  test('a host that was added without a group is allowed to run the ingress with the command that deploy prints', async () => {
-    put(
-      alpha,
-      'root/ingress/deploy.yaml',
-      stringify({ name: 'ingress', source: '/root/busybox', run: { ingress: {} } }),
-    )
-    const { code, output } = alpha.attempt('fleetctl', 'deploy', '/root/ingress')
-    const [, command] = /openssl rand -hex 32 \| (.*--allow-host beta)$/m.exec(output) ?? []
-    expect([code, command], output).toEqual([5, expect.any(String)])
-    await alpha.shell(`echo ${'f'.repeat(64)} | ${command}`)
-  })
-
   test.for(['container', 'program'])('a domain is served by an ingress that is a %s', async kind => {
     const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
     put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)

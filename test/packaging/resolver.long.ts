@@ -91,7 +91,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', STATIC_B
     }, 120_000)
 
     test('programs resolve .fleet names without further setup', async () => {
-      await debian.shell(`laptop/usr/bin/fleetctl host add root@${HOST} --group prod --package new.deb
+      await debian.shell(`laptop/usr/bin/fleetctl host add root@${HOST} --group prod --package new.deb --no-engine
         fleetctl context use local`)
       put(debian, 'root/db/version', '1')
       const command = 'getent ahostsv4 alpha.node.${FLEET_GROUP}.fleet && exec sleep 9999'

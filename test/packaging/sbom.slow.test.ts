@@ -16,7 +16,7 @@ let document: {
   readonly dependencies: readonly { readonly ref: string; readonly dependsOn: readonly string[] }[]
 }
 beforeAll(() => {
-  document = JSON.parse(sbom('22.12.0'))
+  document = JSON.parse(sbom())
 }, 60_000)
 
 const named = (name: string): Component[] => document.components.filter(component => component.name === name)
@@ -30,10 +30,6 @@ test.each([
 ])('the SBOM lists %s, a library of %s, with its installed version', name => {
   const { version } = JSON.parse(readFileSync(join(ROOT, 'node_modules', name, 'package.json'), 'utf8'))
   expect(named(name)).toMatchObject([{ version, scope: 'required', purl: `pkg:npm/${name}@${version}` }])
-})
-
-test('the SBOM lists the Node that a package includes', () => {
-  expect(named('node')).toMatchObject([{ version: '22.12.0' }])
 })
 
 test('the SBOM omits tools, and the dependencies that the build leaves out', () => {

@@ -29,10 +29,6 @@ test("builds a reproducible Debian package that matches the bundled Node's archi
   expect(one).toMatch(/fleetd_1\.2\.3~rc\.1_armhf\.deb$/)
   expect(readFileSync(one).equals(readFileSync(two))).toBe(true)
 
-  expect(run('dpkg-deb', '--contents', one).match(/prebuilds\/.*\.node$/gm)).toEqual([
-    'prebuilds/linux-arm/classic-level.armv6.node',
-    'prebuilds/linux-arm/classic-level.armv7.node',
-  ])
   const depends = run('dpkg-deb', '--field', one, 'Depends')
   expect(depends).toContain('libc6 (>= 2.34), libstdc++6 (>= 11)')
   expect(depends).not.toContain('nodejs')

@@ -31,9 +31,13 @@ export async function deployHello(bin: string): Promise<{ answer: string; execut
 /** A 32-bit ARM shared library, which stands in for a binary of another architecture. */
 export const ARM_BINARY = join(ROOT, 'node_modules/classic-level/prebuilds/linux-arm/classic-level.armv7.node')
 
-/** Writes a fake `dir`/node that looks like an armhf Node binary of `version` but cannot be run. */
+/** Looks like an armhf Node binary of `version`, but cannot be run. */
+export const fakeArmBinary = (version: string): Buffer =>
+  Buffer.concat([readFileSync(ARM_BINARY), Buffer.from(`node.js/v${version}\0`)])
+
+/** Writes a fake `dir`/node with its licence. */
 export function fakeArmNode(dir: string, version: string): string {
-  writeFileSync(join(dir, 'node'), Buffer.concat([readFileSync(ARM_BINARY), Buffer.from(`node.js/v${version}\0`)]))
+  writeFileSync(join(dir, 'node'), fakeArmBinary(version))
   writeFileSync(join(dir, 'LICENSE'), 'Node.js: the licence of this test\n')
   return join(dir, 'node')
 }

@@ -1,7 +1,7 @@
-import { createReadStream, existsSync, realpathSync } from 'node:fs'
+import { createReadStream, realpathSync } from 'node:fs'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join, posix, resolve } from 'node:path'
+import { join, posix, resolve } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { FleetError, toFleetError } from '../../../protocol/index.ts'
 import {
@@ -47,19 +47,6 @@ export interface Package {
 interface Files {
   readonly content: Content
   find(name: string): Promise<FileEntry | undefined>
-}
-
-/**
- * Returns the directory of the self-contained installation (fleetd.js plus node) that contains `program`. Throws
- * `bad-input` if `program` runs from an npm install or a checkout.
- */
-export function installationOf(program: string): string {
-  const directory = dirname(realpathSync(program))
-  if ([DAEMON, 'node'].every(name => existsSync(join(directory, name)))) return directory
-  throw new FleetError(
-    'bad-input',
-    `no package was given, and this fleetctl runs from ${directory}, which is not a self-contained installation; pass the path of ${KINDS}`,
-  )
 }
 
 export async function openPackage(path: string, signal: AbortSignal): Promise<Package> {

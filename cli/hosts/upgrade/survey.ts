@@ -52,7 +52,7 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
     case 'no-layer':
       return 'the host has no agent layer, so it cannot self-upgrade; install the package there, or enable self-upgrade: start fleetd with fleetd-launcher and remove any "agentLayer: false" setting'
     case 'other-architecture':
-      return `the host is ${capabilitiesOf(host).agentArchitecture} but the package is for ${architecture}; upgrade group ${host.group} separately with --group and a matching package, or install that package on the host`
+      return `the host is ${capabilitiesOf(host).agentArchitecture} but the package is for ${architecture}; upgrade group ${host.group} separately with --group, or install a matching package on the host`
     case 'newer':
       return `fleetd ${host.version} is newer than ${version}; give a newer package, or --force to downgrade`
     default:

@@ -8,7 +8,8 @@ import { plain, plural } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { assertOperator } from '../../trust/authority.ts'
 import { signerOf } from '../../trust/signer.ts'
-import { installationOf, openPackage, type Package } from './package.ts'
+import { openOwnPackage } from './own-package.ts'
+import { openPackage, type Package } from './package.ts'
 import { type GroupUpgrade, upgradeGroup } from './roll-out.ts'
 import {
   describeObstacles,
@@ -31,11 +32,10 @@ const IDLE_PHASES: readonly string[] = ['idle', 'done', 'rolled-back', 'aborted'
 
 export async function upgrade(context: Context, path: string | undefined, options: Options): Promise<number> {
   const { partial: _, dryRun, ...planOptions } = options
-  const location = path ?? installationOf(process.argv[1]!)
   const hosts = await hostsOf(context, options.group)
   const signer = dryRun === true ? undefined : await signerOf(context)
   if (signer !== undefined) assertOperator(signer.authority, signer.key.publicKey, context.keyFile)
-  const found = await openPackage(location, context.signal)
+  const found = await (path === undefined ? openOwnPackage(context, hosts) : openPackage(path, context.signal))
   try {
     const measured = await measure(context, found.content)
     const manifest = manifestOf(found, measured.fields)

@@ -1,4 +1,4 @@
-# Defines remove_network for set-mode and postrm. Call it as "remove_network || true", once the daemon has stopped.
+# Defines remove_network for set-mode, postrm and uninstall. Call it as "remove_network || true", once the daemon has stopped.
 
 # Removes an engine's networks of fleetd, with fleetd's containers on them. Other containers are only disconnected.
 remove_engine_networks() {
@@ -40,7 +40,7 @@ remove_iptables_rules() {
 # The rules go last, and only once nothing is left that they protect. A step that fails does not stop the others.
 remove_network() {
 	# A chroot shares the network of its host, whose fleetd is another one.
-	if [ -n "${DPKG_ROOT-}" ] || ischroot --default-true; then return 0; fi
+	if [ -n "${DPKG_ROOT-}" ] || ischroot --default-true 2>/dev/null; then return 0; fi
 	remove_engine_networks podman
 	remove_engine_networks docker
 	for link in fleetd-wg fleetd-wg-try; do ip link delete dev $link 2>/dev/null; done

@@ -2,7 +2,6 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { readContexts } from '../../../cli/connection/contexts/store.ts'
-import { findPackages, packageFor } from '../../../cli/hosts/packages.ts'
 import { member } from '../../daemon/api/http/fake/index.ts'
 import { isRunning, type StandInHost, standInWorld, type World } from '../connection/ssh/stand-in.ts'
 
@@ -265,16 +264,28 @@ test('--name writes a systemd drop-in and restarts the daemon', async () => {
   expect(alpha.log()).toContain('systemctl restart')
 })
 
-test('prints the build command when the package is for the wrong architecture', async () => {
+test('says which package the host needs if the given one is for another architecture', async () => {
   deb = world.deb('1.0.0', 'fleetd_1.0.0_arm64.deb')
-  expect((await add(['alpha'])).stderr).toMatch(/npm run package:deb -- --node FILE.*for amd64/)
+  expect((await add(['alpha'])).stderr).toMatch(/needs a Debian package for amd64.*omit that flag/)
 })
 
 test('finds the fleetd Debian package in the current directory', async () => {
   const before = process.cwd()
   onTestFinished(() => process.chdir(before))
   process.chdir(world.dir)
-  expect(packageFor(await findPackages(), 'amd64')).toMatchObject({ path: 'fleetd_1.0.0_amd64.deb', version: '1.0.0' })
+  expect((await world.ctl(['host', 'add', 'alpha', '--key', key])).stdout).toContain(
+    'installing fleetd_1.0.0_amd64.deb',
+  )
+})
+
+test.each<[string, (root: string) => void, string]>([
+  ['without systemd', root => rmSync(join(root, 'run'), { recursive: true }), 'does not run systemd'],
+  ['with musl', root => rmSync(join(root, 'libc')), 'does not use glibc'],
+  ['with an old glibc', root => writeFileSync(join(root, 'libc'), 'glibc 2.26'), 'has glibc 2.26, and Node needs 2.28'],
+])('refuses a host %s before anything changes', async (_, change, reason) => {
+  change(alpha.root)
+  expect((await add(['alpha'])).stderr).toContain(`on alpha: the host ${reason}`)
+  expect([alpha.log(), existsSync(key)]).toEqual([[], false])
 })
 
 test.each([

@@ -29,7 +29,7 @@ describe.skipIf(lacks('dpkg', 'python3'))('dpkg lock held by another process', (
     const { world, root, deb, packages, uploads } = await lockedHost('lock-frontend')
     const input = readFileSync(deb)
     const env = { PATH: `${world.dir}/bin:/usr/bin:/bin`, ROOT: root, TMPDIR: root }
-    const args = ['-c', RUN_AS_ROOT, 'fleetctl', INSTALL, `${input.length}`, '', '1']
+    const args = ['-c', RUN_AS_ROOT, 'fleetctl', INSTALL.deb, '1', 'apt', `${input.length}`, '']
     const { status, stderr } = spawnSync('sh', args, { env, input, encoding: 'utf8' })
     expect(stderr).toMatch(/^python\S* \(pid \d+\) still holds dpkg's lock after 1 s; let it finish/)
     expect([status, packages(), uploads()]).toEqual([1, [], []])

@@ -24,7 +24,7 @@ export async function hostWithDpkg() {
   const noteRefusal = `{ code=$?; echo >>${root}/refusals; exit $code; }`
   const programs = {
     dpkg: `/usr/bin/dpkg --root=${system} --log=/dev/null --force-not-root,bad-path "$@" || ${noteRefusal}`,
-    'dpkg-query': `exec /usr/bin/dpkg-query --admindir=${system}/var/lib/dpkg "$@"`,
+    'dpkg-query': `[ "$2" != dpkg ] || exit 0; exec /usr/bin/dpkg-query --admindir=${system}/var/lib/dpkg "$@"`,
     'apt-get': `APT_CONFIG=${root}/apt.conf /usr/bin/apt-get "$@" || ${noteRefusal}`,
     'apt-cache': `APT_CONFIG=${root}/apt.conf exec /usr/bin/apt-cache "$@"`,
   }

@@ -1,4 +1,4 @@
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { ROOT } from '../../../packaging/project.ts'
@@ -24,6 +24,7 @@ async function bareHost() {
   const giveProgram = (name: string, script: string): void =>
     writeFileSync(join(world.dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
   giveProgram('modprobe', 'true')
+  rmSync(join(world.dir, 'bin/podman'))
   return {
     ...host,
     mirror,
@@ -44,7 +45,7 @@ async function bareHost() {
 describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks programs', () => {
   test('installs the tools of the private network, without the kernel that they recommend', async () => {
     const host = await bareHost()
-    const { code, stdout, stderr } = await host.add()
+    const { code, stdout, stderr } = await host.add('--no-engine')
     expect([code, host.others()], stderr).toEqual([0, TOOLS])
     expect(stdout).toContain('alpha: installing nftables conntrack iproute2 wireguard-tools with apt')
   })
@@ -65,6 +66,7 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     const { code, stdout, stderr } = await host.add()
     expect([code, host.others()], stderr).toEqual([0, []])
     expect(stdout).toContain('1 host ready')
+    expect(stderr).toMatch(/alpha cannot run containers.*apt cannot install podman.*--engine/)
     expect(stderr.replace(/\s+/g, ' ')).toMatch(
       /alpha cannot run apps on the private network.*Failed to fetch.*apt-get install --no-install-recommends nftables conntrack iproute2 wireguard-tools/,
     )
@@ -74,30 +76,30 @@ describe.skipIf(lacks('dpkg', 'apt-get'))('host add, on a host that lacks progra
     const host = await bareHost()
     host.run(`dpkg --install ${host.mirror.slice(0, TOOLS.length).join(' ')}`)
     host.giveProgram('apt-get', 'echo >>"$ROOT/refusals"; false')
-    expect([(await host.add()).code, host.refusals()]).toEqual([0, 0])
+    expect([(await host.add('--no-engine')).code, host.refusals()]).toEqual([0, 0])
   })
 
   test('changes an existing member only with --engine', async () => {
     const host = await bareHost()
-    await host.add()
+    await host.add('--no-engine')
     host.run('dpkg --purge nftables')
     expect([(await host.add()).code, host.others()]).toEqual([0, ['conntrack', 'iproute2', 'wireguard-tools']])
     expect((await host.add('--engine', 'docker')).code).toBe(0)
     expect(host.others()).toEqual(['docker.io', ...TOOLS].sort())
   })
 
-  test('--engine podman installs podman with the programs that its networks need, and starts its socket', async () => {
+  test('by default installs podman with the programs that its networks need, and starts its socket', async () => {
     const host = await bareHost()
     host.giveProgram('systemctl', 'echo "$*" >>"$ROOT/units"')
-    const { code, stderr } = await host.add('--engine', 'podman')
+    const { code, stderr } = await host.add()
     expect(readFileSync(join(host.root, 'units'), 'utf8'), stderr).toContain('start podman.socket')
     expect([code, host.others()], stderr).toEqual([0, [...TOOLS, 'podman', 'netavark', 'iptables', 'catatonit'].sort()])
   })
 
-  test("--engine docker also installs Docker's client where that is a separate package", async () => {
+  test('installs Docker where the distribution has no netavark, with its client if that is a separate package', async () => {
     const host = await bareHost()
-    host.publish(...host.mirror, host.build('docker-cli', '1'))
-    await host.add('--engine', 'docker')
+    host.publish(...host.mirror.filter(file => !file.includes('netavark')), host.build('docker-cli', '1'))
+    await host.add()
     expect(host.others()).toEqual(['docker-cli', 'docker.io', ...TOOLS].sort())
   })
 

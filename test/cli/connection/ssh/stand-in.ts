@@ -24,7 +24,7 @@ export ROOT="$WORLD/hosts/$2"
 [ -d "$ROOT" ] || { echo "ssh: connect to host $2 port 22: Connection refused" >&2; exit 255; }
 echo "a greeting from the login shell"
 export HOME="$ROOT" TMPDIR="$ROOT"
-exec "\${LOGIN_SHELL:-sh}" -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|usr/share|etc)/(fleetd|systemd)#$ROOT&#g")"`
+exec "\${LOGIN_SHELL:-sh}" -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|usr/share|etc|run)/(fleetd|systemd)#$ROOT&#g")"`
 
 /** Shell scripts that replace system commands. The fake `systemctl` fails if fleetd 0.0.1 is installed. */
 const PROGRAMS = {
@@ -35,7 +35,10 @@ const PROGRAMS = {
   systemctl: `echo "systemctl $1" >>"$ROOT/log"
     [ "$(cat "$ROOT/version")" != 0.0.1 ] || { echo "Job for fleetd.service failed" >&2; exit 1; }`,
   journalctl: 'true',
-  'dpkg-query': '[ -e "$ROOT/version" ] && echo "installed $(cat "$ROOT/version")"',
+  getconf: 'cat "$ROOT/libc"',
+  // With an engine, `host add` leaves this machine's package manager alone.
+  podman: 'true',
+  'dpkg-query': '[ "$2" != dpkg ] || exit 0; [ -e "$ROOT/version" ] && echo "installed $(cat "$ROOT/version")"',
   'dpkg-deb': 'sed -n "s/^$3: //p" "$2"',
   dpkg: `[ "$1" != --print-architecture ] || exec echo amd64
     [ ! -e "$ROOT/full" ] || { echo "dpkg: error: No space left on device" >&2; exit 1; }
@@ -97,7 +100,9 @@ export function standInWorld() {
       const root = join(dir, 'hosts', name)
       const socket = join(root, 'var/lib/fleetd/fleetd.sock')
       mkdirSync(dirname(socket), { recursive: true })
+      mkdirSync(join(root, 'run/systemd/system'), { recursive: true })
       writeFileSync(join(root, 'uid'), '0')
+      writeFileSync(join(root, 'libc'), 'glibc 2.36')
       const fake = fakeService()
       const tokens: InviteToken[] = []
       const keep = (body: object) => 'token' in body && tokens.push(parseToken(`${body.token}`, Date.now() as Millis))

@@ -1,7 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { installationOf, openPackage } from '../../../../cli/hosts/upgrade/package.ts'
+import { commonArchitecture } from '../../../../cli/hosts/upgrade/own-package.ts'
+import { openPackage } from '../../../../cli/hosts/upgrade/package.ts'
 import { hashOf, type Opened, sh, signal, workspace } from '../../images/build/support.ts'
 
 const PROGRAMS = 'root/usr/lib/fleetd'
@@ -63,10 +64,7 @@ test.each([
   })
 })
 
-test("uses fleetctl's own installation as the default upgrade package only if it bundles Node", () => {
-  const dir = packages()
-  const program = join(dir, 'root/usr/bin/fleetctl')
-  expect(installationOf(program)).toBe(join(dir, PROGRAMS))
-  sh(dir, `rm ${PROGRAMS}/node`)
-  expect(() => installationOf(program)).toThrow(/not a self-contained installation; pass the path/)
+test("fleetctl's own package is assembled for the architecture of most hosts", () => {
+  const hosts = [[], [], [], ['agent:arm64'], ['agent:x64'], ['agent:x64']].map(features => ({ features }))
+  expect([hosts, hosts.slice(0, 4), hosts.slice(0, 3)].map(commonArchitecture)).toEqual(['x64', 'arm64', undefined])
 })

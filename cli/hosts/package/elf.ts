@@ -7,6 +7,8 @@ export interface Elf {
   readonly libraries: readonly string[]
   /** The symbol versions that the file needs from its libraries, such as `GLIBC_2.28`. */
   readonly versions: readonly string[]
+  /** The path of an executable's dynamic loader. */
+  readonly interpreter?: string | undefined
 }
 
 interface Section {
@@ -19,6 +21,7 @@ interface Section {
 const SHT_DYNAMIC = 6
 const SHT_GNU_VERNEED = 0x6ffffffe
 const DT_NEEDED = 1
+const PT_INTERP = 3
 
 /** Parses an ELF file. Returns undefined unless it is a complete little-endian ELF file. */
 export function parseElf(file: Buffer): Elf | undefined {
@@ -34,6 +37,7 @@ export function parseElf(file: Buffer): Elf | undefined {
       machine: file.readUInt16LE(18),
       libraries: names(SHT_DYNAMIC, bytes => neededLibraries(bytes, wordBytes)),
       versions: names(SHT_GNU_VERNEED, neededVersions),
+      interpreter: interpreterOf(file, wordBytes),
     }
   } catch (error) {
     if (error instanceof RangeError) return undefined
@@ -50,6 +54,17 @@ function sectionsOf(file: Buffer, wordBytes: number): Section[] {
     const field = (words: number): number => file.readUInt32LE(at + 8 + words * wordBytes)
     return { type: file.readUInt32LE(at + 4), bytes: file.subarray(field(2), field(2) + field(3)), link: field(4) }
   })
+}
+
+function interpreterOf(file: Buffer, wordBytes: number): string | undefined {
+  const table = file.readUInt32LE(24 + wordBytes)
+  const entryBytes = file.readUInt16LE(30 + 3 * wordBytes)
+  const segments = Array.from(
+    { length: file.readUInt16LE(32 + 3 * wordBytes) },
+    (_, index) => table + index * entryBytes,
+  )
+  const segment = segments.find(at => file.readUInt32LE(at) === PT_INTERP)
+  return segment === undefined ? undefined : stringAt(file, file.readUInt32LE(segment + wordBytes))
 }
 
 function neededLibraries(dynamic: Buffer, wordBytes: number): number[] {

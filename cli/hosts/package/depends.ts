@@ -34,9 +34,11 @@ const LIBSTDCXX: readonly (readonly [symbol: string, release: string])[] = [
 /** Orders versions by their numbers, so that 2.9 comes before 2.28. */
 export const compareVersions: (a: string, b: string) => number = new Intl.Collator('en', { numeric: true }).compare
 
-/** The libraries of a binary that are not part of the C and C++ runtime. */
-export const foreignLibraries = ({ libraries }: Elf): string[] =>
-  libraries.filter(library => !Object.values(PACKAGES).some(pattern => pattern.test(library)))
+/** The libraries of a binary that are not part of the C and C++ runtime, and its loader if that is not glibc's. */
+export const foreignLibraries = ({ libraries, interpreter }: Elf): string[] => [
+  ...libraries.filter(library => !Object.values(PACKAGES).some(pattern => pattern.test(library))),
+  ...(interpreter === undefined || /^\/lib(64)?\/ld-linux[^/]*$/.test(interpreter) ? [] : [interpreter]),
+]
 
 /** Entries for `Depends`, such as `libc6 (>= 2.28)`. */
 export function libraryDepends(binaries: readonly Elf[]): string[] {
@@ -57,6 +59,6 @@ export function libraryDepends(binaries: readonly Elf[]): string[] {
 function libstdcxxWith(version: string): string {
   const family = version.slice(0, version.indexOf('_'))
   const row = LIBSTDCXX.find(([symbol]) => symbol.startsWith(family) && compareVersions(symbol, version) >= 0)
-  if (row === undefined) throw new Error(`no libstdc++6 is known to have ${version}; add it to packaging/depends.ts`)
+  if (row === undefined) throw new Error(`no libstdc++6 is known to have ${version}; use an official build of Node`)
   return row[1]
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { endOfLifeWarning } from '../../packaging/end-of-life.ts'
+import { endOfLifeNotice } from '../../../../cli/hosts/package/end-of-life.ts'
 
 test.each([
   ['20.20.2', '2026-04-30'],
@@ -10,8 +10,8 @@ test.each([
   ['27.0.0', '2030-04-30'],
 ])('warns about packaging Node %s after its end of life on %s', (version, lastDay) => {
   const end = Date.parse(`${lastDay}T23:59:59Z`)
-  expect(endOfLifeWarning(version, new Date(end))).toBeUndefined()
-  expect(endOfLifeWarning(version, new Date(end + 1000))).toMatch(
-    new RegExp(`Node ${version}.*end of life on ${lastDay}; .*--node`),
+  expect(endOfLifeNotice(version, new Date(end))).toBeUndefined()
+  expect(endOfLifeNotice(version, new Date(end + 1000))).toMatch(
+    new RegExp(`Node ${version}.*end of life on ${lastDay}$`),
   )
 })

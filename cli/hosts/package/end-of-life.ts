@@ -12,13 +12,10 @@ const LAST_DAYS: Readonly<Record<number, string>> = {
  */
 const lastDayOf = (major: number): string => LAST_DAYS[major] ?? `${2003 + major}-04-30`
 
-/** A warning if this version of Node gets no more security fixes at `now`. */
-export function endOfLifeWarning(version: string, now: Date): string | undefined {
+/** Says so if this version of Node gets no more security fixes at `now`. */
+export function endOfLifeNotice(version: string, now: Date): string | undefined {
   const major = Number.parseInt(version, 10)
   const lastDay = lastDayOf(major)
   if (now.toISOString().slice(0, 10) <= lastDay) return undefined
-  return (
-    `the package includes Node ${version}, and Node ${major} has had no security fixes since its end of life on ` +
-    `${lastDay}; unpack a current LTS release from nodejs.org and pass --node DIRECTORY/bin/node`
-  )
+  return `the package includes Node ${version}, and Node ${major} has had no security fixes since its end of life on ${lastDay}`
 }

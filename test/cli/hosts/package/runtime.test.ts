@@ -2,11 +2,14 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { libraryDepends } from '../../packaging/depends.ts'
-import { parseElf } from '../../packaging/elf.ts'
-import { prebuilds } from '../../packaging/native.ts'
-import { readRuntime } from '../../packaging/runtime.ts'
-import { ARM_BINARY, fakeArmNode } from './support.ts'
+import { prebuildsOf } from '../../../../cli/hosts/package/architectures.ts'
+import { misfit } from '../../../../cli/hosts/package/choose-node.ts'
+import { foreignLibraries, libraryDepends } from '../../../../cli/hosts/package/depends.ts'
+import { parseElf } from '../../../../cli/hosts/package/elf.ts'
+import { readRuntime, SUPPORTED_NODE } from '../../../../cli/hosts/package/runtime.ts'
+import { MANIFEST, ROOT } from '../../../../packaging/project.ts'
+import { runtimeAt } from '../../../../packaging/self-contained.ts'
+import { ARM_BINARY, fakeArmNode } from '../../../packaging/support.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-runtime-'))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -16,7 +19,7 @@ test('reads the libraries and symbol versions of 32-bit and 64-bit ELF binaries'
     libraries: ['libstdc++.so.6', 'libm.so.6', 'libgcc_s.so.1', 'libc.so.6'],
     versions: expect.arrayContaining(['GCC_3.5', 'GLIBCXX_3.4.29', 'GLIBC_2.34', 'GLIBC_2.4']),
   })
-  expect(parseElf(readFileSync(prebuilds('amd64')[0]!))).toMatchObject({
+  expect(parseElf(readFileSync(join(ROOT, prebuildsOf('amd64')[0]!)))).toMatchObject({
     libraries: expect.arrayContaining(['libc.so.6']),
     versions: expect.arrayContaining(['GLIBC_2.2.5', 'GLIBCXX_3.4']),
   })
@@ -44,15 +47,43 @@ test.each(['18.20.0', '20.9.0', '21.7.0', '22.11.0'])('rejects the unsupported N
 
 test('rejects a Node binary that cannot run on the target host or has no licence file', () => {
   const node = fakeArmNode(dir, '22.12.0')
-  expect(() => readRuntime(node, 'arm64')).toThrow(/it is for armhf, not arm64; .* --node/)
+  expect(() => runtimeAt(node, 'arm64')).toThrow(/it is for armhf, not arm64; .* --node/)
   expect(() => readRuntime(dir)).toThrow('it is not a file')
   expect(() => readRuntime(ARM_BINARY)).toThrow('it is not Node')
   rmSync(join(dir, 'LICENSE'))
-  expect(() => readRuntime(node)).toThrow('its licence is not in')
+  expect(() => runtimeAt(node, undefined)).toThrow('its licence is not in')
   writeFileSync(node, readFileSync(node, 'latin1').replace('libgcc_s.so.1', 'libnode.so.11'), 'latin1')
   expect(() => readRuntime(node)).toThrow('it needs libnode.so.11')
   for (const content of ['#!/bin/sh\n', readFileSync(ARM_BINARY).subarray(0, 5000)]) {
     writeFileSync(node, content)
     expect(() => readRuntime(node)).toThrow('it is not a Linux executable')
   }
+})
+
+test('fleetctl and package.json support the same versions of Node', () => {
+  expect(SUPPORTED_NODE).toBe(MANIFEST.engines.node)
+})
+
+test.skipIf(process.platform !== 'linux')('a loader outside /lib, as on NixOS, counts as a foreign library', () => {
+  const shell = parseElf(readFileSync('/bin/sh'))!
+  expect(shell.interpreter).toMatch(/^\/.*\/ld-/)
+  const interpreter = '/nix/store/abc-glibc/lib/ld-linux-x86-64.so.2'
+  expect(foreignLibraries({ ...shell, libraries: [], interpreter })).toEqual([interpreter])
+})
+
+test.each([
+  [['GLIBC_2.28', 'GLIBC_2.9', 'GLIBC_PRIVATE', 'GCC_3.0', 'GLIBCXX_3.4.21'], [], undefined],
+  [['GLIBC_2.34'], [], 'GLIBC_2.34'],
+  [['GLIBC_2.34'], ['GLIBC_2.34'], undefined],
+  [['GLIBC_2.38'], ['GLIBC_2.34', 'GLIBCXX_3.4.29'], 'GLIBC_2.38'],
+  [['GLIBCXX_3.4.30'], ['GLIBC_2.34', 'GLIBCXX_3.4.29'], 'GLIBCXX_3.4.30'],
+])('a Node that needs %j, on a host that has %j, lacks %s', (needed, versions, lacking) => {
+  const platform = { architecture: 'amd64', versions, installsLibraries: true } as const
+  expect(misfit({ machine: 62, libraries: [], versions: needed }, platform)?.match(/needs (\S+),/)?.[1]).toBe(lacking)
+})
+
+test('a Node that needs libatomic fits only if a package manager can install that', () => {
+  const elf = { machine: 62, libraries: ['libatomic.so.1'], versions: [] }
+  const reason = (installsLibraries: boolean) => misfit(elf, { architecture: 'amd64', versions: [], installsLibraries })
+  expect([reason(true), reason(false)]).toEqual([undefined, expect.stringContaining('libatomic')])
 })
