@@ -53,7 +53,6 @@ export function parseYamlDocument(
   bytes: Uint8Array,
 ): { document: Document; text: string; warnings: readonly string[]; lineAt(offset: number): number } {
   const text = decodeText(bytes)
-  assertSmall(file, text)
   const lines = new LineCounter()
   const document = parse(file, text, lines)
   // An empty document reports line 0.
@@ -80,8 +79,9 @@ export function tooLarge(file: string, start: Uint8Array, maxBytes: number): Fle
   )
 }
 
-/** Rejects a file with too many tokens, brackets or aliases. It runs only the lexer, which needs almost no memory. */
-function assertSmall(file: string, text: string): void {
+/** Rejects a file with too many tokens, brackets or aliases. The lexer needs far less time and memory than the parser. */
+function lex(file: string, text: string): string[] {
+  const lexemes: string[] = []
   let [tokens, depth, aliases, offset] = [0, 0, 0, 0]
   const refusal = (excess: string): FleetError => excessAt(file, text, offset, excess)
   for (const token of new Lexer().lex(text)) {
@@ -93,7 +93,9 @@ function assertSmall(file: string, text: string): void {
     tokens += token.startsWith('"') ? token.split('\\', MAX_TOKENS + 1).length : 1
     if (tokens > MAX_TOKENS) throw refusal(`${MAX_TOKENS} YAML tokens`)
     if (!MARKS.includes(token)) offset += token.length
+    lexemes.push(token)
   }
+  return lexemes
 }
 
 const excessAt = (file: string, text: string, offset: number, excess: string): FleetError =>
@@ -107,7 +109,7 @@ function parse(file: string, text: string, lines: LineCounter): Document {
   const parser = new Parser(lines.addNewLine)
   const tokens: CST.Token[] = []
   lines.addNewLine(0)
-  for (const lexeme of new Lexer().lex(text)) {
+  for (const lexeme of lex(file, text)) {
     for (const token of parser.next(lexeme)) tokens.push(token)
     if (parser.stack.length > MAX_DEPTH + 2) throw excessAt(file, text, parser.offset, `${MAX_DEPTH} levels of nesting`)
   }

@@ -15,7 +15,7 @@ import { eventually } from './wait.ts'
 
 /** Test helpers that build container images, run podman with a private store, and start Debian's docker-registry. */
 
-const BUSYBOX = '/usr/bin/busybox'
+export const BUSYBOX = '/usr/bin/busybox'
 const OCI = 'application/vnd.oci.image'
 export const HOST_ARCHITECTURE = process.arch === 'x64' ? 'amd64' : process.arch
 

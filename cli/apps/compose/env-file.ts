@@ -39,8 +39,10 @@ export function* entriesOf(file: string, text: string, isRaw = false): Iterable<
     const end = quote === undefined ? lineEnd(at) : endOfQuote(text, at)
     if (end === undefined) throw mistake('the quote is never closed')
     const written = text.slice(at, end)
-    if (written.includes('\ufffd')) throw mistake('the file is not UTF-8; save it with UTF-8 encoding')
     const template = isRaw ? literal(written) : templateOf(written, quote)
+    // Bytes in another encoding do no harm in a comment.
+    if (template.includes('\ufffd'))
+      throw mistake('the value has U+FFFD, a sign of another encoding; save the file as UTF-8')
     yield { name, place: `${file}:${line}`, template: sign === undefined ? undefined : template }
     skipTo(end)
   }

@@ -132,7 +132,7 @@ export class Field {
     const isSecret = this.values.in(this.node.value as string).some(({ isCredential }) => isCredential)
     if (isSecret || (name !== '' && holdsCredential(name, value)))
       throw this.refusal(
-        'the value looks like a credential, and every member of the fleet could read it; pass it as a secret instead',
+        'the value looks like a credential, and every member of the fleet could read it; pass it in "environment", or to a build in "build.secrets"',
       )
     return value
   }

@@ -33,6 +33,8 @@ export function readOptions(service: Service): void {
     value.attempt(() => draft.set(['run', 'sysctls', name], value.text(), value))
   for (const [name, value] of field.get('ulimits')?.entries() ?? [])
     value.attempt(() => draft.set(['run', 'ulimits', name], ulimitOf(value), value))
+  // A privileged container may use every device already.
+  if (draft.get('run.privileged')) field.ignore('device_cgroup_rules')
   readResources(service)
   readGpus(service)
   field.get('logging')?.attempt(readLogging)

@@ -1,7 +1,8 @@
 // Builds the container image of a deploy file with the local podman or Docker.
 import { createHash } from 'node:crypto'
-import { stat } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join, resolve } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
 import {
   allowedEngines,
@@ -65,9 +66,11 @@ function flagsOf(build: Build, directory: string): string[] {
 async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags: string[]): Promise<LocalImage> {
   const inline = file.build?.dockerfileInline
   const tag = tagOf(file.name, inline === undefined ? flags : [...flags, inline])
-  const { stdout, stderr, done } = start(caller, engine, ['build', `--tag=${tag}`, ...flags], inline)
-  for (const output of [stdout, stderr]) output.pipe(caller.terminal.stderr, { end: false })
-  await done.catch((cause: Error) => {
+  await withInlineDockerfile(inline, more => {
+    const { stdout, stderr, done } = start(caller, engine, ['build', `--tag=${tag}`, ...more, ...flags])
+    for (const output of [stdout, stderr]) output.pipe(caller.terminal.stderr, { end: false })
+    return done
+  }).catch((cause: Error) => {
     caller.signal.throwIfAborted()
     const message = `${file.placeOf('build')}: "${engine} build" failed, and nothing was deployed; see its output above`
     throw new FleetError('bad-input', message, { cause })
@@ -78,6 +81,18 @@ async function runBuild(caller: Caller, file: DeployFile, engine: Engine, flags:
     'not-found',
     `${file.placeOf('build')}: "${engine} build" succeeded but image ${tag} was not found; use a builder that loads the built image into ${engine}`,
   )
+}
+
+/** Gives `use` the flag for a Dockerfile with that text. Podman cannot read one from the socket that is a child's input. */
+async function withInlineDockerfile(text: string | undefined, use: (flags: string[]) => Promise<void>): Promise<void> {
+  if (text === undefined) return use([])
+  const directory = await mkdtemp(join(tmpdir(), 'fleetctl-build-'))
+  try {
+    await writeFile(join(directory, 'Dockerfile'), text)
+    await use([`--file=${join(directory, 'Dockerfile')}`])
+  } finally {
+    await rm(directory, { recursive: true, force: true })
+  }
 }
 
 /**
@@ -119,15 +134,14 @@ async function workingEngine(caller: Caller, file: DeployFile): Promise<Engine> 
 
 /** The last arguments of `build`: the Dockerfile and the context. */
 async function pathArguments(file: DeployFile, { context, dockerfile, dockerfileInline }: Build): Promise<string[]> {
-  const fromInput = dockerfileInline === undefined ? [] : ['--file=-']
-  if (isRemoteContext(context)) return [...(dockerfile === undefined ? fromInput : [`--file=${dockerfile}`]), context]
+  if (isRemoteContext(context)) return [...(dockerfile === undefined ? [] : [`--file=${dockerfile}`]), context]
   const root = resolve(dirname(file.path), context)
   if (!(await stat(root).catch(() => undefined))?.isDirectory())
     throw new FleetError(
       'bad-input',
       `${file.placeOf('build', 'context')}: build.context: there is no directory ${root}`,
     )
-  if (fromInput.length > 0) return [...fromInput, root]
+  if (dockerfileInline !== undefined) return [root]
   const found = await findDockerfile(root, dockerfile)
   if (found !== undefined) return [`--file=${found}`, root]
   throw new FleetError(

@@ -67,6 +67,16 @@ export function checkOrigin(file: unknown, context: z.RefinementCtx): void {
       path: ['build', 'dockerfile'],
       message: 'the Dockerfile is also given inline; remove one',
     })
+  if (
+    settings.isRecord(file.build) &&
+    file.build.dockerfileInline !== undefined &&
+    isRemoteContext(String(file.build.context))
+  )
+    context.addIssue({
+      code: 'custom',
+      path: ['build', 'dockerfileInline'],
+      message: 'an inline Dockerfile needs a local context',
+    })
   if (file.source !== undefined)
     report('source', 'this setting cannot be used with build; set build.context to the directory instead')
   for (const key of ['exclude', 'include'])

@@ -70,11 +70,8 @@ export function start(
   { terminal, signal }: Caller,
   engine: Engine,
   args: readonly string[],
-  input?: string,
 ): { stdout: Readable; stderr: Readable; done: Promise<void> } {
-  const child = spawn(engine, args, { env: terminal.env, signal })
-  // An engine that exits before it has read its input says why through `done`.
-  child.stdin.on('error', () => undefined).end(input)
+  const child = spawn(engine, args, { env: terminal.env, signal, stdio: ['ignore', 'pipe', 'pipe'] })
   let said = ''
   child.stderr.on('data', (piece: Buffer) => {
     said = (said + piece).slice(-4 * MAX_ERROR_CHARACTERS)

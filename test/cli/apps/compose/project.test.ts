@@ -180,6 +180,14 @@ test.each([
   })
 })
 
+test('bytes that are not UTF-8 are refused in a value of an env file, but not in a comment', async () => {
+  const files = (text: string) => ({ files: { vars: Buffer.from(text, 'latin1') } })
+  expect(await envOf(web('env_file: vars'), files('A=1 # é'))).toEqual({ A: '1' })
+  expect(await refusalOf(web('env_file: vars'), files('\nA=é'))).toEqual([
+    expect.stringContaining('vars:2: the value has U+FFFD'),
+  ])
+})
+
 test('applies env files in order, reads a raw file literally and skips an optional one', async () => {
   const compose = web('env_file: [one, { path: two, format: raw }, { path: gone, required: false }]')
   expect(await envOf(compose, { files: { one: 'A=1\nB=1', two: 'B="$A" # x' } })).toEqual({ A: '1', B: '"$A" # x' })

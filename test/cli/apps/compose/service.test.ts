@@ -7,6 +7,7 @@ test.each([
     { command: ['a', 'b c', 'd\\n', '', 'e f', 'x#y', '$(g h)'] },
   ],
   ['command: a 2>/dev/null', { command: ['a'] }],
+  ['privileged: true\n    device_cgroup_rules: ["c 1:3 r"]', { privileged: true }],
   ['entrypoint: ""', { entrypoint: [] }],
   ['command: []', { command: [] }],
   [

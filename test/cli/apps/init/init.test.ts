@@ -1,6 +1,8 @@
+import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { readDeployFile } from '../../../../cli/apps/file/file.ts'
 import { writeFiles } from '../../../support/containers.ts'
 import { runFleetctl } from '../../../support/fleetctl.ts'
@@ -40,6 +42,24 @@ test.each(['Dockerfile', 'Containerfile'])(
     expect(stderr).toMatch(/EXPOSE \$OTHER.*\.dockerignore/s)
   },
 )
+
+test.each([
+  ['root with the resolver', 0, true, 'private'],
+  ['root without the resolver', 0, false, undefined],
+  ['another user', 1000, true, undefined],
+])('the network in a new file suits a daemon that runs as %s', async (_, uid, resolver, network) => {
+  const socket = join(workspace(), 'api.sock')
+  const daemon = createServer((_request, response) =>
+    response.end(JSON.stringify({ user: { uid }, names: { resolver } })),
+  )
+  await once(daemon.listen(socket), 'listening')
+  onTestFinished(() => void daemon.close())
+  for (const name of ['Dockerfile', 'server.js']) {
+    const { directory } = await init({ [`My_App/${name}`]: '' }, 'My_App', '--api', `unix:${socket}`)
+    const file = await readDeployFile(join(directory, 'My_App'))
+    expect([file.run.network, file.name]).toEqual([network, network ? 'my-app' : 'My_App'])
+  }
+})
 
 test('writes a deploy file per Compose service, and prints dropped keys and next steps', async () => {
   const { directory, stdout } = await init({ 'compose.yaml': COMPOSE, Dockerfile: 'FROM a' }, '.', '--group', 'prod')
