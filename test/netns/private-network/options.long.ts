@@ -160,7 +160,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
 
     test('a container with its own name servers still finds its stack', async () => {
       const { within, address } = machines.strict!
-      const flags = ['-kR', '-C/dev/null', '--pid-file', '-z', `-a${address}`, '--host-record=intranet.test,192.0.2.80']
+      const flags = ['-kR', '--local=/test/', '-C/dev/null', '--pid-file', '-z', `-a${address}`, '--host-record=intranet.test,192.0.2.80']
       const server = spawnWithin(within, 'dnsmasq', ...flags)
       try {
         expectExit(await deploy('own-dns', { dns: [address], dnsSearch: ['test'] }, { files: lookups }), 0)

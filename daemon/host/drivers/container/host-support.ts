@@ -41,9 +41,10 @@ async function deviceProblem({ devices = [] }: RunSettings): Promise<string | un
       () => false,
       (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
     )
-  // The daemon's unit has a /dev of its own.
+  // A systemd unit may have a /dev of its own.
+  const isUnit = process.env.INVOCATION_ID !== undefined
   for (const path of devices.filter(device => device.startsWith('/')).map(device => device.split(':')[0]!))
-    if ((await isMissing(path)) && (await isMissing(`/proc/1/root${path}`)))
+    if ((await isMissing(path)) && (!isUnit || (await isMissing(`/proc/1/root${path}`))))
       return `this host has no device ${path}; attach it, or use placement to choose a host that has it`
   return undefined
 }
