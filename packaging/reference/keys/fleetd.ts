@@ -64,7 +64,7 @@ const REWORDED: Notes = {
     default: '`true`',
   },
   releaseUsers: {
-    text: 'The only users that deployed programs may run as, besides `auto`. `root` also lets containers mount paths of the host.',
+    text: 'The only users that deployed programs may run as, besides `auto`. `root` also lets containers mount paths of the host, and have other [power over it](../guides/containers.md#power-over-the-host).',
     default: 'any user but root and those with a privileged group, such as `docker` or `sudo`',
   },
   network: {
