@@ -3,6 +3,7 @@ import {
   FleetError,
   type Health,
   type LayerData,
+  type LayerStatus,
   type Millis,
   type NodeId,
   type RunSettings,
@@ -75,7 +76,8 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly outdated?: string | undefined
   /** The app was undeployed, and nothing runs. */
   readonly undeployed: boolean
-  readonly isOneShot?: boolean
+  /** Stays set while the host shuts down, so that its last health report has it. */
+  readonly completed?: LayerStatus['completed']
   /** Set if systemd runs the program. */
   readonly unit?: string | undefined
 }

@@ -77,6 +77,7 @@ export function createLayerView(
     status() {
       const digest = driver.current().digest ?? null
       const data = driver.data?.report()
+      const { changed, completed } = driver.settings()
       return {
         layer,
         digest,
@@ -87,11 +88,9 @@ export function createLayerView(
         ...(driver.surge === undefined ? {} : { surges: true }),
         ...(init.lockMode === 'system' ? { wholeHost: true } : {}),
         ...(driver.system?.isRestorable === true ? { restorable: true } : {}),
-        ...(driver.settings().changed ? { settingsChanged: true } : {}),
+        ...(changed ? { settingsChanged: true } : {}),
         ...(data === undefined ? {} : { data }),
-        ...(driver.state().state === 'completed' && {
-          completed: driver.settings().isOneShot ? 'one-shot' : 'program',
-        }),
+        ...(completed && { completed }),
       }
     },
     progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report(missingImage()) }),

@@ -37,7 +37,10 @@ export const CONTAINER_OPTIONS: Notes = {
     default: 'an interface of its own',
   },
   extraHosts: 'Lines for `/etc/hosts`, each as `NAME:ADDRESS`. The address `host-gateway` is the host.',
-  dns: { text: "The name servers to ask. On the private network, the stack's names still resolve.", default: "the host's" },
+  dns: {
+    text: "The name servers to ask. On the private network, the stack's names still resolve.",
+    default: "the host's",
+  },
   dnsSearch: "Search domains, after the stack's own.",
   dnsOptions: 'Options for `/etc/resolv.conf`, such as `timeout:2`.',
   capAdd: `Capabilities to add, or \`ALL\`. ${CONSENT} for \`MKNOD\`, \`NET_RAW\` and any beyond Docker's default set.`,

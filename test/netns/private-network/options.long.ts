@@ -65,6 +65,12 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     const deploy = (name: string, run: object, more: Partial<App> = {}, ...flags: string[]) =>
       site.deploy({ stack: engine, name, hosts: [engine], script: IDLE, run, ...more }, ...flags)
 
+    const aliases = ['My_Db', 'db.example.com', 'a_b.c']
+    beforeAll(async () => {
+      expectExit(await deploy('db', { aliases }, { ...answering(5432, 'rows'), hosts: [other] }), 0)
+      expectExit(await deploy('client', {}, { files: lookups }), 0)
+    }, 300_000)
+
     test('the plain options reach the main container and a one-off command', async () => {
       const facts = `echo facts $(pwd) $(busybox hostname) $(id -G) $(ulimit -Sn):$(ulimit -Hn) $(cat /proc/sys/net/core/somaxconn) \
         $(cat /proc/self/oom_score_adj) $(busybox stat -c %u:%a /cache) $(busybox df -m /dev/shm | busybox awk 'END { print $2 }') \
@@ -145,9 +151,6 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     })
 
     test("aliases resolve on another host under glibc and musl, and only for the stack's apps", async () => {
-      const aliases = ['My_Db', 'db.example.com', 'a_b.c']
-      expectExit(await deploy('db', { aliases }, { ...answering(5432, 'rows'), hosts: [other] }), 0)
-      expectExit(await deploy('client', {}, { files: lookups }), 0)
       expectExit(await deploy('outsider', {}, { files: lookups, stack: `not-${engine}` }), 0)
       const names = `db my_db ${aliases.join(' ')}`
       const script = `musl ${names}; for name in ${names}; do /usr/bin/getent ahosts $name >/dev/null && echo -n "$name "; done; true`
@@ -160,7 +163,15 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
 
     test('a container with its own name servers still finds its stack', async () => {
       const { within, address } = machines.strict!
-      const flags = ['-kR', '--local=/test/', '-C/dev/null', '--pid-file', '-z', `-a${address}`, '--host-record=intranet.test,192.0.2.80']
+      const flags = [
+        '-kR',
+        '--local=/test/',
+        '-C/dev/null',
+        '--pid-file',
+        '-z',
+        `-a${address}`,
+        '--host-record=intranet.test,192.0.2.80',
+      ]
       const server = spawnWithin(within, 'dnsmasq', ...flags)
       try {
         expectExit(await deploy('own-dns', { dns: [address], dnsSearch: ['test'] }, { files: lookups }), 0)
@@ -226,7 +237,8 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     const files = nginxWith('resolver 127.0.0.11; location / { set $to db; proxy_pass http://$to:5432; }')
     const run = { tmpfs: ['/tmp'], ports: ['8300:3000'] }
     const script = '/usr/sbin/nginx -e stderr -c /nginx.conf'
-    expectExit(await site.deploy({ stack: 'docker', name: 'dynamic', hosts: ['docker'], files, script, run }), 0)
+    expectExit(await site.deploy({ stack: 'plain', name: 'db', hosts: ['docker'], ...answering(5432, 'rows') }), 0)
+    expectExit(await site.deploy({ stack: 'plain', name: 'dynamic', hosts: ['docker'], files, script, run }), 0)
     await expect.poll(() => machines.strict!.get(`http://${machines.docker!.address}:8300/`), SOON).toBe('rows')
   })
 

@@ -39,3 +39,18 @@ test.each([
   const view = { value, members: [member as never], labelsOf: () => labels, now: NOW, watchingSince: NOW }
   expect(reassignment(view, ledger.app())).toEqual(moves ? [other] : undefined)
 })
+
+test.each([
+  ['a running program fails over', undefined, [other]],
+  ['a one-shot app fails over, since that runs nothing', 'one-shot', [other]],
+  ['a program that has completed stays', 'program', undefined],
+])('when its host has failed, %s', (_, completed, moved) => {
+  const failed = NODES[2]!
+  const placement = { replicas: 1, tags: [], hosts: [], failover: 60_000 }
+  const ledger = group().roll('v1', { ...placedOn(failed), placement })
+  const member = { id: other, group: 'web', status: 'alive', drained: null, layers: [], features: [RUNS_RELEASES] }
+  const layers = [{ layer: ledger.app().layer, digest: ledger.app().target!.image, completed }]
+  const members = [member, { ...member, id: failed, status: 'failed', since: 0, layers }]
+  const view = { value: ledger.value, members: members as never, labelsOf: () => labels, now: NOW, watchingSince: 0 }
+  expect(reassignment(view, ledger.app())).toEqual(moved)
+})

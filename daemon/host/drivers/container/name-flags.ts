@@ -19,8 +19,10 @@ export async function nameFlags(engine: Engine, instance: ProgramInstance): Prom
   if (attached === undefined) return [...hosts, ...servers, ...flagsFor('dns-search', run.dnsSearch), ...options]
   const domains = [`${attached.stack}.stack.fleet`, ...(run.dnsSearch ?? []).filter(domain => domain !== '.')]
   // Docker's own `ndots:0` keeps musl from using the search domain. But with any other, its server at 127.0.0.11 drops
-  // the plain names that nginx asks it for. So that option stays if the resolver answers plain names.
-  const passesPlainNames = engine.name === 'docker' && hasBridge && (await knowsStacks()) === true
+  // the plain names that nginx asks it for. So that option stays if the resolver answers plain names, and the app has no
+  // search domains of its own.
+  const passesPlainNames =
+    engine.name === 'docker' && hasBridge && domains.length === 1 && (await knowsStacks()) === true
   const dots = passesPlainNames ? [] : ['--dns-opt=ndots:1']
   return [...hosts, ...servers, ...flagsFor('dns-search', domains), ...dots, ...options]
 }

@@ -222,6 +222,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const run = current.run()
     const writable = run.writable.map(path => path.replace(/\/$/, ''))
     const leftByEngine = workload?.runtime === 'container' ? ENGINE_FILES : []
+    const { digest } = this.context.slots.current()
+    const hasCompleted = digest !== undefined && this.outcomes.of(digest)?.state === 'completed'
     const comparable = this.configured !== undefined && workload !== undefined && !undeployed
     return {
       keep: run.keep,
@@ -235,7 +237,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       changed: comparable && !isSameWorkload(workload, this.configured),
       outdated: current.outdated,
       undeployed,
-      isOneShot: run.oneShot !== undefined,
+      completed: run.oneShot !== undefined ? 'one-shot' : hasCompleted ? 'program' : undefined,
     }
   }
 

@@ -56,6 +56,8 @@ test('a program that has completed is healthy, and only a restart plan runs it a
   await deploy('v1', { restart: 'on-failure' })
   await untilState('completed')
   expect(driver.health().health).toBe('passing')
+  await driver.halt()
+  expect(driver.settings().completed).toBe('program')
   await restartDriver({ leaveRunning: false })
   expect(driver.state().state).toBe('completed')
   for (const version of ['v2', 'v3']) {

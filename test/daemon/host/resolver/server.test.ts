@@ -9,6 +9,7 @@ import { ownClients } from '../../../../daemon/host/resolver/clients.ts'
 import { FleetNames } from '../../../../daemon/host/resolver/fleet-names.ts'
 import { failure, framed, parseQuery, type Query, RCODE } from '../../../../daemon/host/resolver/messages.ts'
 import { type ResolverInit, startResolver } from '../../../../daemon/host/resolver/server.ts'
+import { StackClients } from '../../../../daemon/host/resolver/stack-clients.ts'
 import { forward, type NameServer } from '../../../../daemon/host/resolver/upstream.ts'
 import { freePort } from '../../../support/ports.ts'
 import { queryFor, read } from '../../api/dns/support.ts'
@@ -151,4 +152,20 @@ test("the DNS cache ignores a query's letter case and EDNS cookie, and does not 
   const response = await names.answer(withCookie('dB.Service.FLEET', '22222222'))
   expect(read(response).data).toEqual(['192.0.2.1'])
   expect(decode(response).questions).toMatchObject([{ name: 'dB.Service.FLEET' }])
+})
+
+test("answers a container with its stack's names, also while the daemon is down", async () => {
+  let isDown = false
+  const ask = vi.fn(async () => {
+    if (isDown) throw new Error('down')
+    return { names: [{ name: 'db.example.com', address: '10.63.240.1' }], servers: [] }
+  })
+  const clients = new StackClients(ask)
+  const resolver = await start({ findClient: () => clients.find('10.48.0.18') })
+  const addressOf = async (name: string) => decode((await overTcp(resolver, name)).subarray(2)).answers![0]!.data
+  expect([await addressOf('DB.example.com'), await addressOf('example.com')]).toEqual(['10.63.240.1', '192.0.2.3'])
+  isDown = true
+  ask.mockClear()
+  await expect.poll(() => addressOf('example.com').then(() => ask.mock.calls.length), SOON).toBe(1)
+  expect(await addressOf('db.example.com')).toBe('10.63.240.1')
 })
