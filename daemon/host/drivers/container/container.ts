@@ -8,7 +8,7 @@ import { type AppData, accessFor } from './access.ts'
 import { call, type Engine, removeContainer } from './engine.ts'
 import { containerEnvironment } from './environment.ts'
 import { programArguments, settingFlags } from './flags.ts'
-import type { LayoutImage } from './layout.ts'
+import type { LoadedImage } from './images.ts'
 import { countMemoryKills } from './limits.ts'
 import { MemoryFiles } from './memory-files.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
@@ -18,13 +18,6 @@ import { VolumePins } from './volume-pins.ts'
 import { workingDirFlags } from './working-dir.ts'
 
 const KILLED_EXIT_CODE = '137'
-
-/** An image in an engine's store. */
-export interface LoadedImage {
-  readonly engine: Engine
-  readonly name: string
-  readonly layout: LayoutImage
-}
 
 export interface ContainerInit {
   readonly name: string

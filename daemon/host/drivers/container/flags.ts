@@ -2,10 +2,10 @@
 // in `--flag=value`, or an argument after the image's name.
 import { FleetError, type RunSettings, settings } from '../../../../protocol/index.ts'
 import type { ProgramInstance } from '../runtime.ts'
-import type { LoadedImage } from './container.ts'
 import type { Engine } from './engine.ts'
 import { healthcheckFlags } from './healthcheck.ts'
 import { findInit } from './host-support.ts'
+import type { LoadedImage } from './images.ts'
 import { limitFlags } from './limits.ts'
 import type { ContainerUser } from './user.ts'
 

@@ -9,6 +9,13 @@ import { untilAborted } from '../../../base/time-limit.ts'
 import { call, type Engine, succeeds } from './engine.ts'
 import { type LayoutImage, readLayout, savedArchive } from './layout.ts'
 
+/** An image in an engine's store. */
+export interface LoadedImage {
+  readonly engine: Engine
+  readonly name: string
+  readonly layout: LayoutImage
+}
+
 const LOAD_TIMEOUT_MS = 3_600_000
 
 /**

@@ -2,8 +2,8 @@
 import { posix } from 'node:path'
 import { Readable } from 'node:stream'
 import { type RunSettings, settings } from '../../../../protocol/index.ts'
-import type { LoadedImage } from './container.ts'
 import { call, removeContainer, succeeds } from './engine.ts'
+import type { LoadedImage } from './images.ts'
 
 const EMPTY_TAR = Buffer.alloc(1024)
 
