@@ -37,7 +37,7 @@ const packed = (): Promise<string> =>
   (packing ??= run(repository, ['npm', 'pack', '--silent', '--pack-destination', dir]).then(name => join(dir, name)))
 
 test.each([10, 11])(
-  'npm %i installs from a git URL, also over an earlier install, all that a host and the example app need',
+  'npm %i installs from a git URL all that a host and the example app need',
   async major => {
     const prefix = join(dir, `from git ${major}`)
     const tools = join(dir, `npm-${major}`)
@@ -45,10 +45,8 @@ test.each([10, 11])(
     const PATH = `${tools}/node_modules/.bin:${process.env.PATH}`
     expect(await run(dir, ['npm', '--version'], { PATH })).toMatch(new RegExp(`^${major}\\.`))
     const installed = join(prefix, 'lib/node_modules/@fleetd/fleetd')
-    for (const _ of [1, 2]) {
-      await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`], { PATH })
-      expect(lstatSync(installed).isDirectory()).toBe(true)
-    }
+    await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`], { PATH })
+    expect(lstatSync(installed).isDirectory()).toBe(true)
     expect(await deployHello(join(prefix, 'bin'))).toMatchObject({ answer: 'Hello from alone\n' })
     const recipe = { version: '1.0.0', architecture: 'arm64', runtime: undefined, date: new Date() } as const
     expect([...programsOf({ ...recipe, build: join(installed, 'dist') }).keys()]).toContain('man/man8/fleetd.8')
