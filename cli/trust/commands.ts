@@ -33,11 +33,16 @@ export const POLICY: Group = {
         SIGN,
         {
           flags: '--add-deployer <key>',
-          help: 'let this public key deploy the apps in --apps to the groups in --groups, without opening an editor',
+          help: 'let this public key deploy the apps in --apps or --stacks to the groups in --groups, without opening an editor',
         },
         {
           flags: '--apps <names>',
           help: 'the apps that the new deployer may deploy, separated by commas',
+          parse: names,
+        },
+        {
+          flags: '--stacks <names>',
+          help: 'the stacks whose present and future apps the new deployer may deploy, and whose secrets it may use and set',
           parse: names,
         },
         { flags: '--groups <names>', help: 'the groups that the new deployer may deploy to', parse: names },
@@ -52,6 +57,16 @@ export const POLICY: Group = {
           parse: names,
         },
         {
+          flags: '--allow-host <node>',
+          help: "let the deployer give its stack's secrets to a host that was invited without --group (repeatable)",
+          parse: names,
+        },
+        {
+          flags: '--except <names>',
+          help: "keep these apps from the deployers of stacks that they are named after, such as shop-admin or 'shop-eu-*'",
+          parse: names,
+        },
+        {
           flags: '--remove-deployer <key>',
           help: 'revoke all deploy permissions of this public key, without opening an editor',
         },
@@ -59,7 +74,9 @@ export const POLICY: Group = {
       example: `fleetctl policy edit
     add an operator, replace a key or change a budget; the same as show --yaml followed by apply
   fleetctl policy edit --add-deployer "$(fleetctl key show --key ci.key)" --apps shop --groups web
-    a key for a CI pipeline`,
+    a key for a CI pipeline
+  fleetctl policy edit --add-deployer "$(fleetctl key show --key ci.key)" --stacks shop --groups web
+    a key for a Compose project`,
       load: async () => (await import('./index.ts')).policyEdit,
     },
     {

@@ -131,6 +131,12 @@ export const ROUTES = {
     maxBody: sized(LIMITS.policy + LIMITS.revocationsWithPolicy * LIMITS.revocation).maxBody,
     result: fleet.policyViewSchema,
   },
+  'GET /v1/policy/stacks/:stack': {
+    summary:
+      "List the apps and layers that are named after a stack, each with the stack that it is in, for a deployer's grant",
+    params: z.strictObject({ stack: label }),
+    result: z.object({ apps: z.array(z.object({ app: label, stack: z.string().nullable() })) }),
+  },
   'GET /v1/revocations': { summary: 'List revoked nodes', result: fleet.revocationsSchema },
   'POST /v1/revocations': {
     summary: 'Submit a signed revocation, which removes a node permanently',

@@ -36,11 +36,12 @@ export const matchesApp = (pattern: string, app: string): boolean =>
 
 /** Whether a stack's grant claims a name. `shop-eu-web` could be of `shop` or of `shop-eu`, hence the exceptions. */
 export const claimsName = ({ stack, except }: Pick<StackDeployer, 'stack' | 'except'>, app: string): boolean =>
-  nameInStack(app, stack) !== undefined && !except.some(pattern => matchesApp(pattern, app))
+  nameInStack(app, stack) !== undefined &&
+  (except.includes(`!${app}`) || !except.some(pattern => matchesApp(pattern, app)))
 
 /** Says what a grant lets its key deploy, such as `stack shop to prod`. */
 export const describeGrant = ({ apps, groups, ofStack }: Deployer): string =>
-  `${ofStack === undefined ? apps.join(', ') : `stack ${ofStack.stack}${ofStack.except.length === 0 ? '' : ` (not ${ofStack.except.join(', ')})`}`} to ${groups.join(', ')}`
+  `${ofStack === undefined ? apps.join(', ') : `stack ${ofStack.stack}${ofStack.except.length === 0 ? '' : ` (except ${ofStack.except.join(', ')})`}`} to ${groups.join(', ')}`
 
 /**
  * Whether a deployer grant permits a use. No grant covers the agent layer, because replacing fleetd gives control of
@@ -75,7 +76,9 @@ export const useOf = ({ name, release }: Manifest): Use | undefined =>
 
 /** Returns the deployer grants that the plan's signers hold for the plan's layer and group. */
 export const planGrants = (policy: Policy, { signers, body }: Statement<Plan>): Deployer[] =>
-  grantsOf(policy, signers).filter(grant => covers(grant, { layer: body.layer, group: body.group }))
+  grantsOf(policy, signers).filter(grant =>
+    covers(grant, { layer: body.layer, group: body.group, ...(body.stack && { stack: body.stack.name }) }),
+  )
 
 /** Whether a plan is authorized only by a deployer's signature, without enough operator signatures. */
 export const isDeployerPlan = (policy: Policy, plan: Statement<Plan>): boolean =>

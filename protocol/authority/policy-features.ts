@@ -1,6 +1,6 @@
 import { type Capability, capabilitiesOfMembers } from '../capabilities.ts'
 import { FleetError } from '../errors.ts'
-import type { Policy } from '../statements/policy.ts'
+import type { Policy, StackDeployer } from '../statements/policy.ts'
 import { assertDeployersUnderstood } from './grants.ts'
 import { mayHaveDroppedDeployers } from './legacy/dropped-deployers.ts'
 
@@ -23,6 +23,13 @@ export function assertPolicyUnderstood(current: Policy, next: Policy, members: M
     )
   if (current.signedOrders !== true && next.signedOrders === true)
     assertAllHave(members, 'forwardsSignedOrders', 'signedOrders', 'forward signed orders')
+  // Only a new key, stack or group waits, so that an old member never keeps a stolen key in the policy.
+  const isGranted = ({ key, stack, groups }: StackDeployer): boolean =>
+    groups.every(group =>
+      current.stackDeployers?.some(old => old.key === key && old.stack === stack && old.groups.includes(group)),
+    )
+  if (!(next.stackDeployers ?? []).every(isGranted))
+    assertAllHave(members, 'deploysStacks', 'a deployer for a stack', 'accept its key')
   if (!reclaims(current) && reclaims(next)) assertAllHave(members, 'reclaimsPermits', 'reclaimAfter', 'reclaim permits')
 }
 

@@ -5,6 +5,7 @@ import { containerOptionFields } from './container-options.ts'
 import { fileFields } from './files.ts'
 import { containerLimitFields } from './resources.ts'
 import { programFields, type RunSettings } from './run.ts'
+import { secretFields } from './secrets.ts'
 
 export interface RunProblem {
   /** The key below `run`. */
@@ -77,6 +78,6 @@ function containerProblems(run: RunSettings): RunProblem[] {
 
 /** Whether the settings have a key that fleetd 0.3 would ignore in a host's saved settings. */
 export const hasNewerOptions = (run: RunSettings): boolean =>
-  keysSetIn(run, { ...containerOptionFields, ...completionFields }).length > 0 ||
+  keysSetIn(run, { ...containerOptionFields, ...completionFields, ...secretFields }).length > 0 ||
   keysSetIn(run.resources, containerLimitFields).length > 0 ||
   run.command?.length === 0

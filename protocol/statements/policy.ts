@@ -49,8 +49,8 @@ export const deployerSchema = openObject({
   users: z.array(z.string().min(1).max(129)).max(64).optional(),
 })
 
-/** An app's name, or `STACK-*` for every name with that prefix. */
-export const appPattern = z.union([label, z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}-\*$/)], {
+/** An app's name, `STACK-*` for every name with that prefix, or `!NAME` for a name that such a prefix leaves alone. */
+export const appPattern = z.union([label, z.string().regex(/^([a-z0-9][a-z0-9-]{0,62}-\*|![a-z0-9-]{1,128})$/)], {
   error: "expected an app's name, or a prefix such as shop-eu-*",
 })
 

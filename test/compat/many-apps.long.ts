@@ -24,7 +24,7 @@ afterAll(() => box?.close())
 
 function release(at: number, version = 'v1') {
   const name = `app${at}`
-  const run = { command: 'exec sleep 3600', services: { [name]: { port: 30_000 + at, drain: '1ms' } } }
+  const run = { command: 'exec sleep 3600', services: { [name]: { port: 30_000 + at, drain: '10ms' } } }
   const directory = writeFiles(join(box.dir, name), { content: `${name} ${version}` })
   return deploy(hosts[0]!, directory, { name, group: 'web', run }, '--version', version, '--no-copy')
 }

@@ -26,6 +26,7 @@ import { loadKey } from '../keys/store.ts'
 import { saveStatement } from '../statement-file.ts'
 import { changes, nextPolicy, policyWarnings } from './change.ts'
 import { type PolicyFile, readPolicyFile } from './file.ts'
+import { withAllExceptions } from './stack-deployers.ts'
 
 export interface PolicyApplyOptions {
   readonly dryRun?: true
@@ -51,7 +52,7 @@ export async function applyPolicyFile(context: Context, file: string, options: P
   return applyPolicy(
     context,
     authority,
-    after === undefined ? wanted : { deployers: [], signedOrders: false, ...wanted },
+    after === undefined ? wanted : { deployers: [], stackDeployers: [], signedOrders: false, ...wanted },
     options,
   )
 }
@@ -62,7 +63,9 @@ export async function applyPolicy(
   wanted: PolicyFile,
   { dryRun, sign: saveTo }: PolicyApplyOptions,
 ): Promise<void> {
-  const next = nextPolicy(authority, wanted)
+  const drafted = nextPolicy(authority, wanted)
+  await assertMembersUnderstand(context, authority, drafted)
+  const next = await withAllExceptions(context, authority.policy, drafted)
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
     const { version } = authority.policy
@@ -75,7 +78,6 @@ export async function applyPolicy(
     context.show({ version, changes: [] }, () => `no changes: policy ${version} already has these settings`)
     return
   }
-  await assertMembersUnderstand(context, authority, next)
   if (dryRun === true) {
     showChange(context, authority, next)
     return

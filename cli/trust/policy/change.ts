@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import {
   type Authority,
+  allGrants,
   FleetError,
   genesisVotersOf,
   isProtected,
@@ -18,11 +19,12 @@ import { unknownSettings, withUnknownFields } from './unknown-fields.ts'
 
 /** Builds the next policy from a file. Throws `bad-input` or `refused` if daemons would reject the policy. */
 export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
-  const { groups, pushes, signedOrders, deployers: listed, ...wanted } = file
+  const { groups, pushes, signedOrders, deployers: listed, stackDeployers: forStacks, ...wanted } = file
   const { chain, policy } = authority
   // Keep the current deployers if the file has no `deployers` section, as in older files. An empty `deployers:` removes
   // all deployers.
   const deployers = (listed === undefined ? policy.deployers : listed) ?? []
+  const stackDeployers = (forStacks === undefined ? policy.stackDeployers : forStacks) ?? []
   if (wanted.threshold > wanted.operators.length)
     throw new FleetError(
       'bad-input',
@@ -37,6 +39,7 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
     previous: chain.at(-1)!.id,
     nonce: policy.nonce,
     ...(deployers.length === 0 ? {} : { deployers }),
+    ...(stackDeployers.length === 0 ? {} : { stackDeployers }),
     // Omit the default, so that an unchanged file does not count as a policy change.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
     // Once `signedOrders` has been set, always include it. An explicit `false` tells daemons that it was disabled on
@@ -114,7 +117,7 @@ export function changes(before: Policy, after: Policy): string[] {
 const budget = ({ maxUnavailable }: Policy['groups'][string]): string =>
   maxUnavailable === undefined ? 'max-unavailable set per plan' : `at most ${maxUnavailable} down at once`
 
-const grantsIn = ({ deployers = [] }: Policy): string[] => deployers.map(grantText)
+const grantsIn = (policy: Policy): string[] => allGrants(policy).map(grantText)
 
 const keys = (what: string, before: readonly string[], after: readonly string[]): string[] => [
   ...after.filter(key => !before.includes(key)).map(key => `+ ${what} ${key}`),
@@ -141,8 +144,8 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
     found.push(
       'a network partition that lasts longer than "reclaimAfter" can leave more hosts down than the budget allows',
     )
-  const deployers = (after.deployers ?? []).map(({ key }) => key)
-  if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
+  const deployers = allGrants(after).map(({ key }) => key)
+  if (allGrants(before).some(({ key }) => !deployers.includes(key)))
     found.push(
       "a removed deployer's releases keep running and its rollouts continue; if its key leaked, abort those rollouts and deploy again",
     )

@@ -8,6 +8,7 @@ import { readAuthority } from '../authority.ts'
 import { applyPolicy, applyPolicyFile, type PolicyApplyOptions } from './apply.ts'
 import { type DeployerFlags, editedDeployers, hasDeployerFlags } from './deployers.ts'
 import { formatPolicyFile } from './file.ts'
+import { editedStackDeployers } from './stack-deployers.ts'
 
 /** Opens the policy in the user's editor and applies the result. If that fails, the edited file is kept. */
 export async function policyEdit(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<void> {
@@ -17,7 +18,9 @@ export async function policyEdit(context: Context, options: PolicyApplyOptions &
     const groups = Object.fromEntries(
       Object.entries(policy.groups).map(([name, { genesisVoters: _, ...group }]) => [name, group]),
     )
-    return applyPolicy(context, authority, { ...policy, groups, deployers: editedDeployers(policy, options) }, options)
+    const deployers = editedDeployers(policy, options)
+    const stackDeployers = await editedStackDeployers(context, authority, options)
+    return applyPolicy(context, authority, { ...policy, groups, deployers, stackDeployers }, options)
   }
   const before = formatPolicyFile(authority.policy)
   const file = join(await mkdtemp(join(tmpdir(), 'fleetctl-')), 'policy.yaml')

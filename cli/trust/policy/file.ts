@@ -7,6 +7,7 @@ import {
   policyGroupSchema,
   policySchema,
   settings,
+  stackDeployerSchema,
 } from '../../../protocol/index.ts'
 import { formatDuration } from '../../../protocol/input/duration.ts'
 import type { Context } from '../../context.ts'
@@ -22,6 +23,7 @@ const policyFileSchema = policySchema
   .pick({ operators: true, threshold: true, publishers: true, pushes: true, signedOrders: true })
   .extend({
     deployers: z.array(deployerSchema.strict()).nullish(),
+    stackDeployers: z.array(stackDeployerSchema.strict()).nullish(),
     groups: z.record(
       z.string(),
       group.nullable().transform(given => given ?? {}),
@@ -37,7 +39,17 @@ export const readPolicyFile = (context: Context, file: string): Promise<PolicyFi
 
 /** Formats a policy as an editable file for `readPolicyFile`. Omits the initial voters, which cannot be changed. */
 export function formatPolicyFile(policy: Policy): string {
-  const { version, operators, threshold, publishers, deployers = [], pushes, signedOrders, groups } = policy
+  const {
+    version,
+    operators,
+    threshold,
+    publishers,
+    deployers = [],
+    stackDeployers = [],
+    pushes,
+    signedOrders,
+    groups,
+  } = policy
   const budgets = Object.fromEntries(
     Object.entries(groups).map(([name, { maxUnavailable, protected: guarded, reclaimAfter }]) => [
       name,
@@ -62,6 +74,10 @@ export function formatPolicyFile(policy: Policy): string {
     deployers.length === 0
       ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets, users }) => ({ key, apps, groups, secrets, users })) })}`,
+    '# Keys that may deploy every app of a stack, and use and set its secrets. "except" lists other apps with the stack\'s prefix.',
+    stackDeployers.length === 0
+      ? '# stackDeployers: [{ key: PUBLIC-KEY, stack: shop, groups: [web] }]\n'
+      : `# To remove them all, write "stackDeployers: []".\n${stringify({ stackDeployers: stackDeployers.map(({ key, stack, groups, except, secrets, users, hosts }) => ({ key, stack, groups, except, secrets, users, hosts })) })}`,
     '# Which hosts accept pushes to their built-in registry (fleetd --oci): all members, or only publishers.',
     stringify({ pushes: pushes ?? 'members' }),
     '# With signedOrders: true, commands such as abort and undo must be signed. Upgrade all fleetd 0.1 hosts first.',

@@ -1,12 +1,21 @@
+import { allGrants, describeGrant } from '../../../protocol/authority/grants.ts'
 import type { Deployer } from '../../../protocol/index.ts'
 import { formatDuration } from '../../../protocol/input/duration.ts'
+import { secretTitle } from '../../../protocol/statements/secret.ts'
 import type { Context } from '../../context.ts'
 import { fields } from '../../output/table.ts'
 
 /** Formats one of a policy's deployer entries as a single line. */
-export const grantText = ({ key, apps, groups, secrets, users = [] }: Deployer): string =>
-  `${key} deploys ${apps.join(', ')} to ${groups.join(', ')}; ${secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`}` +
-  (users.length === 0 ? '' : `; users ${users.join(', ')}`)
+export const grantText = (grant: Deployer): string => {
+  const { key, ofStack, users = [] } = grant
+  const secrets = [...(ofStack === undefined ? [] : [`${ofStack.stack}/*`]), ...grant.secrets.map(secretTitle)]
+  const lists = Object.entries({ users, 'extra hosts for secrets': ofStack?.hosts ?? [] })
+  return [
+    `${key} deploys ${describeGrant(grant)}`,
+    secrets.length === 0 ? 'no secrets' : `secrets ${secrets.join(', ')}`,
+    ...lists.flatMap(([what, list]) => (list.length === 0 ? [] : `${what} ${list.join(', ')}`)),
+  ].join('; ')
+}
 
 export const reclaimText = (afterMs: number | undefined): string =>
   `failed hosts are ${afterMs === undefined ? 'not reclaimed' : `reclaimed after ${formatDuration(afterMs)}`}`
@@ -26,7 +35,7 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
       ['digest', policyDigest(view)],
       ...policy.operators.map(key => ['operator', key] as const),
       ...policy.publishers.map(key => ['publisher', key] as const),
-      ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
+      ...allGrants(policy).map(grant => ['deployer', grantText(grant)] as const),
       ...(policy.pushes === 'publishers'
         ? [['pushes', 'only publisher hosts accept pushes to their built-in registry'] as const]
         : []),

@@ -8,6 +8,7 @@ import {
   type Policy,
   policyGroupSchema,
   policySchema,
+  stackDeployerSchema,
   unknownFields,
 } from '../../../protocol/index.ts'
 
@@ -23,6 +24,15 @@ export function withUnknownFields(current: Policy, next: Policy): Policy {
     ...next,
     groups: Object.fromEntries(groups),
     ...(next.deployers === undefined ? {} : { deployers: grantsWithUnknown(current.deployers ?? [], next.deployers) }),
+    ...(next.stackDeployers && {
+      stackDeployers: next.stackDeployers.map(grant => {
+        const ofStack = (current.stackDeployers ?? []).filter(({ stack }) => stack === grant.stack)
+        return {
+          ...unknownFields(stackDeployerSchema, ofStack.find(({ key }) => key === grant.key) ?? ofStack[0]),
+          ...grant,
+        }
+      }),
+    }),
   }
 }
 
@@ -69,6 +79,9 @@ export function unknownSettings(policy: Policy): string[] {
     ),
     ...(policy.deployers ?? []).flatMap(grant =>
       listed(`deployers.${grant.key.slice(0, 12)}.`, unknownFields(deployerSchema, grant)),
+    ),
+    ...(policy.stackDeployers ?? []).flatMap(grant =>
+      listed(`stackDeployers.${grant.key.slice(0, 12)}.`, unknownFields(stackDeployerSchema, grant)),
     ),
   ]
 }

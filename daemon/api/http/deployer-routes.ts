@@ -1,4 +1,4 @@
-import { explanationText, ORDER, PLAN, SECRET, SECRET_COMPARISON } from '../../../protocol/index.ts'
+import { explanationText, ORDER, PLAN, SECRET, SECRET_COMPARISON, stackUse } from '../../../protocol/index.ts'
 import {
   assertOwnRelease,
   assertOwnSource,
@@ -18,9 +18,18 @@ const FLEET: DeployerRoutes = {
 }
 
 const IMAGES: DeployerRoutes = {
-  'GET /v1/images': async ({ all, scope }, received, signal) => ({
-    images: (await all['GET /v1/images'](received, signal)).images.filter(({ name }) => scope.allows({ app: name })),
-  }),
+  async 'GET /v1/images'({ all, scope }, received, signal) {
+    const named = (await all['GET /v1/images'](received, signal)).images.filter(({ name }) =>
+      scope.allows({ app: name }),
+    )
+    const own = named.map(async image => {
+      // A name with a stack's prefix may be that of an image outside the stack.
+      if (scope.allows({ app: image.name, stack: null })) return [image]
+      const manifest = await all['GET /v1/manifests/:digest']({ params: { digest: image.digest } }, signal)
+      return scope.allows({ app: image.name, ...stackUse(manifest) }) ? [image] : []
+    })
+    return { images: (await Promise.all(own)).flat() }
+  },
   async 'GET /v1/images/:ref'({ all, scope }, received, signal) {
     const image = await all['GET /v1/images/:ref'](received, signal)
     scope.demandImage(image.manifest)

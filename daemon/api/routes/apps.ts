@@ -26,6 +26,7 @@ import {
   type AppFilter,
   AS_ASKED,
   appStatuses,
+  assertNameIsFree,
   canBeAsked,
   type Inquiry,
   rolloutHosts,
@@ -206,6 +207,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       const deployer = query.deployer ?? null
       const grants = deployer === null ? undefined : grantsOf(cluster.trust.demand().policy, [deployer])
       const lookup = { members: list, ledger: groups.known, manifest: appPeers.manifest }
+      if (release !== undefined && !body.restart) assertNameIsFree(cluster.trust.demand().policy, layer, { release })
       const warnings =
         release === undefined || body.restart
           ? []

@@ -3,18 +3,26 @@
 
 import {
   assertMayRun,
+  assertNotClaimed,
   assertPolicyUnderstood,
   type Deployer,
   FleetError,
   grantsOf,
   grantsOfSigner,
   isDeployerPlan,
+  type Manifest,
+  type NamedApp,
+  newStackGrants,
   open,
   openPlan,
+  type Plan,
   POLICY,
   planGrants,
+  type Policy,
   type Release,
+  stackUse,
 } from '../../../protocol/index.ts'
+
 import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
 import {
@@ -22,6 +30,7 @@ import {
   assertMayDeployStack,
   assertMayJoinStack,
   assertMayOffer,
+  assertNameIsFree,
   clashWarning,
   delegateOf,
   type ServiceLookup,
@@ -76,7 +85,7 @@ export async function checkServicesAndStack(
 
 /**
  * Checks a plan signed by a deployer key. Throws, and writes an audit entry, if the deployer may not run the image or
- * if the plan's `name:version` does not match the image.
+ * if the plan's `name:version` does not match the image. Any plan is refused if it would hand a foreign app to a stack's key.
  */
 export async function assertDeployerMayRun(
   { trust, audit }: Pick<ClusterDeps, 'trust' | 'audit'>,
@@ -87,11 +96,18 @@ export async function assertDeployerMayRun(
 ): Promise<void> {
   // Ignore an invalid statement here: the submit handler rejects and audits it.
   const plan = attempt(() => openPlan(trust.demand(), statement))
-  if (plan === undefined || !isDeployerPlan(trust.demand().policy, plan)) return
+  if (plan === undefined) return
+  const { policy } = trust.demand()
+  const isByDeployer = isDeployerPlan(policy, plan)
+  const mayBeClaimed = policy.stackDeployers?.some(({ stack }) => `${plan.body.layer}-`.startsWith(`${stack}-`))
+  if (!isByDeployer && mayBeClaimed !== true) return
   try {
     const { image, version, layer, group } = plan.body
     const { manifest, endorsement } = await findImage(images, image, signal)
-    assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
+    if (isByDeployer) assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
+    assertNameIsFree(policy, layer, manifest)
+    if (!isByDeployer) return
+    assertNamesOwnStack(plan.body, manifest)
     const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
     if (manifest.release !== undefined && grants !== undefined)
       await checkServicesAndStack(manifest.release, group, grants, services, signal)
@@ -106,6 +122,27 @@ export async function assertDeployerMayRun(
     planRefused(audit.note, statement, plan, error)
     throw error
   }
+}
+
+/** A deploy under another stack's name would become that stack's last one, which `rollback` takes back. */
+function assertNamesOwnStack({ layer, stack }: Plan, manifest: Manifest): void {
+  if (stack === undefined) return
+  const { stack: actual = stack.name } = stackUse(manifest)
+  if (actual !== stack.name || !layer.startsWith(`${stack.name}-`))
+    throw new FleetError(
+      'unauthorized',
+      `a deployer key may not deploy ${layer} as part of stack ${stack.name}, which it is not in`,
+    )
+}
+
+/** Rejects a new grant for a stack that claims a foreign app, such as one deployed while the policy was being signed. */
+export async function assertGrantsClaimOnlyTheirs(
+  current: Policy,
+  next: Policy,
+  appsNamedAfter: (stack: string) => Promise<readonly NamedApp[]>,
+): Promise<void> {
+  for (const grant of newStackGrants(current, next))
+    for (const app of await appsNamedAfter(grant.stack)) assertNotClaimed([grant], app, `apply policy ${next.version}`)
 }
 
 /** Rejects a new policy if some member does not support it, or if this node is too old to read the latest policy. */

@@ -91,6 +91,17 @@ async function assertUnused(deps: ServerDeps, secret: Secret, signal: AbortSigna
     )
 }
 
+/** A grant lists the hosts that a deployer may start with. It may not bring back one that an operator has dropped. */
+async function assertAddsNoHost({ cluster, host }: ServerDeps, secret: Secret, signal: AbortSignal): Promise<void> {
+  const current = (await host.secrets.catalog(secret.group, secret.name, signal)).newest.get(secret.name)
+  if (current?.body.payload == null || !isTrusted(cluster.trust.demand(), current)) return
+  if (secret.hosts.every(node => current.body.hosts.includes(node))) return
+  throw new FleetError(
+    'unauthorized',
+    `a deployer key may not give secret ${secretTitle(secret.name)} to more hosts; have an operator set it with --allow-host`,
+  )
+}
+
 export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_ROUTES> {
   const { cluster, host } = deps
   const { trust, audit } = cluster
@@ -153,6 +164,8 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
             `the change to the secret was signed for group ${entry.statement.body.group}, but submitted to group ${group}`,
           )
         if (entry.payload === null) await assertUnused(deps, entry.statement.body, signal)
+        if (!entry.statement.signers.some(key => authority.policy.operators.includes(key)))
+          await assertAddsNoHost(deps, entry.statement.body, signal)
       })
       const { id, body: secret } = entry.statement
       return { name: secret.name, version: id, hosts: await host.secrets.publish(entry, signal) }

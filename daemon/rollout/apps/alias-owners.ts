@@ -16,12 +16,13 @@ const aliasesOf = (named: Named | undefined): string[] =>
 export async function assertMayAddAliases(
   next: Named,
   current: Named | undefined,
-  deployer: Pick<Delegate, 'deploys'>,
+  deployer: Delegate,
   { layer, group }: AppPlace,
   { ledger, manifest }: Pick<ServiceLookup, 'ledger' | 'manifest'>,
   signal: AbortSignal,
 ): Promise<void> {
   const stack = next.run.stack ?? layer
+  if (deployer.grants.some(({ ofStack }) => ofStack?.stack === stack)) return
   const keptFrom = (earlier: Named | undefined): string[] =>
     (earlier?.run.stack ?? layer) === stack ? aliasesOf(earlier) : []
   const added = aliasesOf(next).filter(alias => !keptFrom(current).includes(alias))

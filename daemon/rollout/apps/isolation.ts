@@ -1,9 +1,11 @@
 // Keeps a deployer key within its own apps on this host. Its release keeps what the app already has, but cannot take
 // another user, a path of the host, power over the host, or another app's service, domain, alias or port.
 
+import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import {
+  allGrants,
   type Deployer,
   type Digest,
   FleetError,
@@ -14,6 +16,7 @@ import {
   type PublicKey,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { LAYERS } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import {
   DEFAULT_USER,
@@ -24,7 +27,9 @@ import {
   isRoot,
   mayBeHostPath,
   OWN_USER,
+  PINNED_SETTINGS,
   powersOf,
+  readPins,
   releaseWorkload,
   type Workload,
 } from '../../host/drivers/index.ts'
@@ -35,7 +40,7 @@ import { assertMayAddAliases } from './alias-owners.ts'
 import { type HostApps, runningWorkload } from './host-apps.ts'
 import { assertMayChangePorts, type NamedPorts } from './port-owners.ts'
 import { assertMayOffer, type ServiceLookup, serviceClashes } from './service-owners.ts'
-import { assertMayJoinStack } from './stack-owners.ts'
+import { assertLayerIsOfStack, assertMayJoinStack } from './stack-owners.ts'
 import {
   type AppPlace,
   type Delegate,
@@ -164,6 +169,13 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       )
   }
 
+  async function assertOwnsLayer(layer: string, deployer: Delegate): Promise<void> {
+    if (deployer.grants.every(({ ofStack }) => ofStack === undefined)) return
+    const pins = await readPins(join(config.dataDir, LAYERS, layer, PINNED_SETTINGS))
+    const releases = [...pins.values()].map(({ workload }) => workload).filter(({ runtime }) => runtime !== 'nothing')
+    assertLayerIsOfStack(deployer, layer, { isConfigured: config.layers[layer] !== undefined, releases })
+  }
+
   async function assertPortsAreFree(
     layer: string,
     workload: Workload,
@@ -194,6 +206,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
     async verify({ layer, image, workload, installed }, signal) {
       const deployer = signerOf(layer, image)
       const release = images.get(image)?.manifest.release
+      if (deployer !== undefined) await assertOwnsLayer(layer, deployer)
       if (deployer === undefined || release === undefined || !workload.fromRelease) return
       await assertMayMount(layer, workload, deployer, installed)
       assertAddsNoPower(layer, workload, deployer, installed)
@@ -212,10 +225,11 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       return request !== undefined && ownUserCause(request) !== undefined
     },
     async forecast({ layer, kind, release }, key) {
-      if (release === undefined || config.layers[layer] !== undefined) return AS_ASKED
       try {
-        const [workload, current] = [releaseWorkload(kind, release), await runningWorkload(init, layer)]
         const deployer = key === null ? undefined : delegateOf(currentGrants(key), placeOf(layer))
+        if (deployer !== undefined) await assertOwnsLayer(layer, deployer)
+        if (release === undefined || config.layers[layer] !== undefined) return AS_ASKED
+        const [workload, current] = [releaseWorkload(kind, release), await runningWorkload(init, layer)]
         if (deployer !== undefined) {
           await assertMayMount(layer, workload, deployer, [current])
           assertAddsNoPower(layer, workload, deployer, [current])
@@ -236,7 +250,8 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       }
     },
     coDeployed(layer, image) {
-      const granted = (authority()?.policy.deployers ?? []).map(({ key }) =>
+      const policy = authority()?.policy
+      const granted = (policy === undefined ? [] : allGrants(policy)).map(({ key }) =>
         delegateOf(currentGrants(key), placeOf(layer)),
       )
       const signer = image && images.get(image) && signerOf(layer, image)

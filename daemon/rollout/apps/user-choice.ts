@@ -1,6 +1,6 @@
 // Decides whether a release runs as the user that it asks for, or as its app's own user. A program can read the files
 // and secrets of every process with its uid, so the choice of a user is an operator's to make.
-import { covers, type Deployer, grantsOf, type Policy } from '../../../protocol/index.ts'
+import { allGrants, covers, type Deployer, grantsOf, type Policy } from '../../../protocol/index.ts'
 
 /** One app in one group. */
 export interface AppPlace {
@@ -26,7 +26,7 @@ export const mayChooseUser = ({ grants }: Delegate, user: string): boolean =>
 
 /** Whether some deployer key may deploy one of two apps in a group, but not the other. */
 export const haveDifferentDeployers = (policy: Policy, place: AppPlace, other: string): boolean =>
-  (policy.deployers ?? []).some(({ key }) => {
+  allGrants(policy).some(({ key }) => {
     const { deploys } = delegateOf(grantsOf(policy, [key]), place)
     return deploys(place.layer) !== deploys(other)
   })
