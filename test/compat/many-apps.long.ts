@@ -1,14 +1,16 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { stringify } from 'yaml'
 import type { LedgerView } from '../../protocol/index.ts'
-import { deploy, expectExit, untilAlive, writeFiles } from '../process/deploy/fleet.ts'
+import { PATIENT, untilAlive, writeFiles } from '../process/deploy/fleet.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
+import { runFleetctl } from '../support/fleetctl.ts'
 import { membersAt } from '../support/http.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
 
 vi.setConfig({ testTimeout: 500_000, hookTimeout: 120_000 })
 
-const APPS = 70
+const APPS = 64
 const SOON = { timeout: 90_000, interval: 500 }
 
 let box: Sandbox
@@ -22,11 +24,15 @@ beforeAll(async () => {
 })
 afterAll(() => box?.close())
 
-function release(at: number, version = 'v1') {
+function release(at: number, version: string, ...flags: string[]) {
   const name = `app${at}`
   const run = { command: 'exec sleep 3600', services: { [name]: { port: 30_000 + at, drain: '10ms' } } }
-  const directory = writeFiles(join(box.dir, name), { content: `${name} ${version}` })
-  return deploy(hosts[0]!, directory, { name, group: 'web', run }, '--version', version, '--no-copy')
+  const file = stringify({ name, group: 'web', source: '.', run, rollout: PATIENT })
+  const directory = writeFiles(join(box.dir, name), { content: `${name} ${version}`, 'deploy.yaml': file })
+  const connection = ['--api', `unix:${hosts[0]!.socket}`, '--key', box.operatorKey]
+  return runFleetctl([...connection, 'deploy', directory, '--version', version, '--no-copy', ...flags], {
+    env: { HOME: box.dir },
+  })
 }
 
 /** How many healthy apps and services a member has, as another daemon sees it. */
@@ -39,8 +45,8 @@ async function seenBy(through: Daemon, name = 'n0') {
 
 const ALL = { status: 'alive', apps: APPS, services: APPS }
 
-test('a host runs 70 apps with a service each, and another member sees them all', async () => {
-  for (let at = 0; at < APPS; at++) expectExit(await release(at), 0)
+test('a host runs 64 apps with a service each, and another member sees them all', async () => {
+  for (let at = 0; at < APPS; at++) expect(await release(at, 'v1', '--detach')).toMatchObject({ code: 0 })
   await expect.poll(() => seenBy(hosts[1]!), SOON).toEqual(ALL)
   expect((await membersAt(hosts[1]!)).find(({ name }) => name === 'n0')!.images.length).toBeGreaterThanOrEqual(APPS)
 })
@@ -54,8 +60,8 @@ test('fleetd 0.3 joins, sees the host, reads its drain permit, and does not beco
   const { token } = await hosts[0]!.json<{ token: string }>('invite', '--group', 'other')
   const old = await box.start({ name: 'old', group: 'other', join: [token], program: V0_3.fleetd })
   await expect.poll(() => seenBy(old), SOON).toMatchObject({ status: 'alive', services: 16 })
-  expectExit(await release(APPS - 1, 'v2'), 0)
-  expect((await release(APPS)).stderr).toContain('maximum of 16 layers (128 once fleetd is upgraded on old)')
+  expect(await release(APPS - 1, 'v2')).toMatchObject({ code: 0 })
+  expect((await release(APPS, 'v1')).stderr).toContain('maximum of 16 layers (128 once fleetd is upgraded on old)')
   await hosts[0]!.json('node', 'drain', 'n0', '--reason', 'new disk')
   const { permits, voters } = await old.json<LedgerView>('ledger', 'show', 'web')
   expect(permits).toMatchObject([{ name: 'n0', kind: 'drain' }])

@@ -52,7 +52,7 @@ export async function releaseOf(
   const { versions, unreachable } = await availableVersions(context, file, group, wanted)
   const missing = wanted.filter(name => chosenName(file, name, versions) === undefined)
   const stored = used.map(
-    name => (pending.has(name) ? undefined : chosenName(file, name, versions)) ?? candidatesFor(file, name)[0]!,
+    name => (pending.has(name) ? undefined : chosenName(file, name, versions)) ?? nameToSet(file, name),
   )
   await assertMayUse(context, file, group, stored)
   if (missing.length > 0) throw notFound(file, group, missing, unreachable)
@@ -74,6 +74,10 @@ function candidatesFor({ stack, groupSecrets }: DeployFile, name: string): strin
   if (stack === undefined || name === settings.INGRESS_SECRET) return [name]
   return [storedSecretName(name, stack), ...((groupSecrets?.includes(name) ?? true) ? [name] : [])]
 }
+
+/** The stored name of a secret that is not set yet: the stack's, unless the file expects it from the group. */
+const nameToSet = (file: DeployFile, name: string): string =>
+  candidatesFor(file, name).at(file.groupSecrets?.includes(name) ? -1 : 0)!
 
 const chosenName = (file: DeployFile, name: string, versions: Versions): string | undefined =>
   candidatesFor(file, name).find(stored => Object.hasOwn(versions, stored))
@@ -101,7 +105,7 @@ function notFound(
   missing: readonly string[],
   unreachable: readonly string[],
 ): FleetError {
-  const names = missing.map(name => candidatesFor(file, name).at(file.groupSecrets?.includes(name) ? -1 : 0)!)
+  const names = missing.map(name => nameToSet(file, name))
   const titles = names.map(secretTitle).join(', ')
   const noStack = file.stack !== undefined && splitSecretName(names[0]!).stack === undefined ? ' --no-stack' : ''
   const set = `set it with "fleetctl secret set ${secretArguments(names[0]!, group)}${noStack}"`

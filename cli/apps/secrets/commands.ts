@@ -46,6 +46,14 @@ export const SECRET: Group = {
       load: async () => withEnv((await import('./index.ts')).set, { takesApp: false }),
     },
     {
+      usage: 'import <file>',
+      summary: 'Set a secret for each variable of an env file, except those that already have that value',
+      flags: [GROUP, ...STACK, ENV, ...HOSTS],
+      example: `fleetctl secret import .env --stack shop
+  sops -d prod.env | fleetctl secret import - --stack shop --group prod`,
+      load: async () => withEnv((await import('./import.ts')).importFile, { takesApp: false }),
+    },
+    {
       usage: 'list',
       summary: 'List the names and versions of secrets, without their values',
       flags: [

@@ -33,7 +33,7 @@ export async function readValue(context: Context, name: string, { fromFile, raw 
   const { terminal, signal } = context
   const bytes =
     fromFile !== undefined && fromFile !== '-'
-      ? await readFile(fromFile, signal)
+      ? await readFile(fromFile, 'the file given to --from-file', MAX_INPUT_BYTES, signal)
       : terminal.stdin.isTTY === true
         ? Buffer.from(await promptHidden(`Value of ${name} (hidden): `, terminal, signal))
         : await readUpTo(terminal.stdin, MAX_INPUT_BYTES, signal)
@@ -77,14 +77,19 @@ export function decodeText(bytes: Uint8Array, isRaw: boolean): string {
 }
 
 /**
- * Reads the file given to --from-file. Errors omit the path, because it could be the secret itself, as in the mistaken
+ * Reads a file of secrets. Errors omit the path, because it could be the secret itself, as in the mistaken
  * `--from-file "$(cat key)"`.
  */
-async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
+export async function readFile(
+  path: string,
+  title: string,
+  maxBytes: number,
+  signal: AbortSignal,
+): Promise<Buffer | undefined> {
   try {
-    return await readUpTo(path, MAX_INPUT_BYTES, signal)
+    return await readUpTo(path, maxBytes, signal)
   } catch (error) {
     const { code = 'unknown error' } = error as NodeJS.ErrnoException
-    throw new FleetError('bad-input', `cannot read the file given to --from-file: ${FILE_PROBLEMS[code] ?? code}`)
+    throw new FleetError('bad-input', `cannot read ${title}: ${FILE_PROBLEMS[code] ?? code}`)
   }
 }

@@ -10,17 +10,14 @@ import {
   grantsOf,
   grantsOfSigner,
   isDeployerPlan,
-  type Manifest,
   type NamedApp,
   newStackGrants,
   open,
   openPlan,
-  type Plan,
   POLICY,
-  planGrants,
   type Policy,
+  planGrants,
   type Release,
-  stackUse,
 } from '../../../protocol/index.ts'
 
 import { layerOf } from '../../../rollout/index.ts'
@@ -107,7 +104,6 @@ export async function assertDeployerMayRun(
     if (isByDeployer) assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
     assertNameIsFree(policy, layer, manifest)
     if (!isByDeployer) return
-    assertNamesOwnStack(plan.body, manifest)
     const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
     if (manifest.release !== undefined && grants !== undefined)
       await checkServicesAndStack(manifest.release, group, grants, services, signal)
@@ -122,17 +118,6 @@ export async function assertDeployerMayRun(
     planRefused(audit.note, statement, plan, error)
     throw error
   }
-}
-
-/** A deploy under another stack's name would become that stack's last one, which `rollback` takes back. */
-function assertNamesOwnStack({ layer, stack }: Plan, manifest: Manifest): void {
-  if (stack === undefined) return
-  const { stack: actual = stack.name } = stackUse(manifest)
-  if (actual !== stack.name || !layer.startsWith(`${stack.name}-`))
-    throw new FleetError(
-      'unauthorized',
-      `a deployer key may not deploy ${layer} as part of stack ${stack.name}, which it is not in`,
-    )
 }
 
 /** Rejects a new grant for a stack that claims a foreign app, such as one deployed while the policy was being signed. */

@@ -63,13 +63,15 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
    * Lists all services. If names clash, a service from fleetd.yaml wins over a layer's service, and an older layer wins
    * over a newer one.
    */
-  const offers = (): Offer[] =>
-    [
+  const offers = (): Offer[] => {
+    const seen = new Set<string>()
+    return [
       ...configured.map(service => ({ ...service, health: service.checks.health().health })),
       ...[...released].flatMap(([layer, services]) => services.map(service => ({ ...service, layer }))),
     ]
-      .filter((offer, at, all) => all.findIndex(({ name }) => name === offer.name) === at)
+      .filter(({ name }) => !seen.has(name) && seen.add(name))
       .slice(0, LIMITS.services)
+  }
   const unlessEmpty = <T>(list: T[]): T[] | undefined => (list.length === 0 ? undefined : list)
 
   return {
@@ -81,18 +83,22 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
       const offer = offers().find(({ name }) => name === service)
       return offer && (offer.layer ?? null)
     },
-    states: () =>
-      unlessEmpty(
+    states() {
+      // Ask once, because the answer looks at every layer.
+      let isDrained: boolean | undefined
+      return unlessEmpty(
         offers().map(({ name, weight, layer: of, health: own }) => {
+          isDrained ??= drained()
           const condition = of === undefined ? undefined : layer(of)
           const health = of === undefined ? 'passing' : (condition?.health ?? 'unknown')
           return {
             name,
             health: worse(health, own),
-            weight: drained() || (condition !== undefined && GOING_DOWN.includes(condition.state)) ? 0 : weight,
+            weight: isDrained || (condition !== undefined && GOING_DOWN.includes(condition.state)) ? 0 : weight,
           }
         }),
-      ),
+      )
+    },
     release: (name, services) => void released.set(name, services),
     async quiesce(name, signal) {
       const affected = offers().filter(service => name === null || service.layer === name)

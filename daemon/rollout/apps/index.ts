@@ -14,6 +14,6 @@ export { assertMayOffer, clashWarning, type ServiceLookup, serviceClashes } from
 export { sharedUsersOn } from './shared-users.ts'
 export { assertMayDeployStack } from './stack-deployers.ts'
 export { appsNamedAfter } from './stack-names.ts'
-export { assertNameIsFree, assertMayJoinStack } from './stack-owners.ts'
+export { assertMayJoinStack, assertNameIsFree } from './stack-owners.ts'
 export { type AppFilter, appStatuses } from './status.ts'
 export { delegateOf } from './user-choice.ts'

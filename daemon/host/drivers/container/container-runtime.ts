@@ -125,7 +125,7 @@ export class ContainerRuntime implements Runtime {
 
   /** Checks that the new container can start, so that problems are found before the old container is stopped. */
   async activate(instance: ProgramInstance): Promise<void> {
-    containerEnvironment(instance)
+    containerEnvironment(instance, (await this.engine()).name)
     await checkSources(this.plan(instance).mounts, this.data.path)
     await this.accessOf(instance)
     const image = await this.loaded(instance)

@@ -12,6 +12,7 @@ import type { LoadedImage } from './images.ts'
 import { countMemoryKills } from './limits.ts'
 import { MemoryFiles } from './memory-files.ts'
 import { clearScratch, type Mount, prepareMounts } from './mounts.ts'
+import { PodmanSecrets } from './podman-secrets.ts'
 import type { AppStorage } from './storage.ts'
 import { type ContainerUser, findUser } from './user.ts'
 import { VolumePins } from './volume-pins.ts'
@@ -35,6 +36,7 @@ export interface ContainerInit {
 export class Container {
   readonly name: string
   private readonly envFile: string
+  private readonly secrets: PodmanSecrets
   private readonly scratch: string
   private readonly pins: VolumePins
   private readonly memory: MemoryFiles
@@ -46,6 +48,7 @@ export class Container {
   constructor(private readonly init: ContainerInit) {
     this.name = init.name
     this.envFile = join(init.directory, 'env')
+    this.secrets = new PodmanSecrets(init.name, join(init.directory, 'podman-secrets'))
     this.scratch = join(init.directory, 'scratch')
     this.pins = new VolumePins(init.name)
     this.memory = new MemoryFiles(init.name)
@@ -72,7 +75,7 @@ export class Container {
     const { directory, data, isMain, storage, running } = this.init
     // Remove any leftover container, which keeps running if the engine's client crashes.
     await removeContainer(engine, this.name, run.stopTimeout)
-    const environment = containerEnvironment(instance)
+    const environment = containerEnvironment(instance, engine.name)
     const user = await this.userOf(image, run)
     const access = accessFor(engine, user)
     await mkdir(directory, { recursive: true, mode: 0o700 })
@@ -86,6 +89,7 @@ export class Container {
       ...settingFlags(image, instance, user),
       `--env-file=${this.envFile}`,
       ...environment.flags,
+      ...(await this.secrets.provide(environment.stored)),
       ...(await workingDirFlags(image, run, mounts, `${this.name}-workdir`)),
       ...access.flags,
       ...(await prepareMounts(prepared, { data: realData, scratch: this.scratch, pins: this.pins, isAlone }, access)),
@@ -116,6 +120,7 @@ export class Container {
     this.init.running.delete(this.name)
     await this.memory.clear()
     await rm(this.envFile, { force: true })
+    await this.secrets.remove()
     await clearScratch(this.scratch)
   }
 

@@ -160,3 +160,29 @@ test.each([
 test('the error for a misspelt variable in a shell command suggests the right name and nothing else', async () => {
   expect(await problemsIn({ command: './serve ${FLEET_ADRESS}' })).toEqual([expect.stringMatching(/ADDRESS\}\?$/)])
 })
+
+test('leaves ${secret:NAME} for the host, and lists the secrets', async () => {
+  const file = await read({
+    env: { URL: 'pg://${secret:A}@db/$$' },
+    command: ['serve', '${URL}', '--key=${secret:B}', '$${secret:LITERAL}'],
+    checks: [{ exec: 'test $$ = ${secret:C}' }],
+    files: [{ secret: 'D' }],
+  })
+  expect(file.written).toMatchObject({
+    envTemplates: { URL: 'pg://${secret:A}@db/$$' },
+    command: ['serve', 'pg://${secret:A}@db/$', '--key=${secret:B}', '${secret:LITERAL}'],
+    checks: [{ exec: 'test $$ = ${secret:C}' }],
+  })
+  expect((file.written.secretReferences as string[]).toSorted()).toEqual(['A', 'B', 'C'])
+  expect(file.usedSecrets.toSorted()).toEqual(['A', 'B', 'C', 'D', 'PASSWORD'])
+})
+
+test.each([
+  [{ checks: [{ http: 'http://a/${secret:A}' }] }, 'cannot hold secret A'],
+  [{ command: ['serve', '${secret:A}', '$${secret:A}'] }, 'cannot be both escaped and used'],
+  [{ env: { A: '${secret:A:-x}' } }, 'or ${secret:NAME} after'],
+  [{ env: { A: '${secret:FLEET_blog_SECRET_A}' } }, 'is reserved'],
+  [{ env: { A: Array.from({ length: 256 }, (_, at) => `\${secret:S${at}}`).join('') } }, 'uses 257 secrets'],
+])('rejects a reference to a secret (%#)', async (run, problem) => {
+  expect(await problemsIn(run)).toEqual([expect.stringContaining(problem)])
+})

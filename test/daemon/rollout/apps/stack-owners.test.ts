@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { assertMayJoinStack } from '../../../../daemon/rollout/apps/stack-owners.ts'
+import { assertLayerIsOfStack, assertMayJoinStack } from '../../../../daemon/rollout/apps/stack-owners.ts'
 import { delegateOf } from '../../../../daemon/rollout/apps/user-choice.ts'
 import { generateKeyPair } from '../../../../protocol/index.ts'
 
@@ -57,4 +57,17 @@ test('a deployer may not start a shared stack, since an operator may add a datab
 
 test('a deployer must wait until the ledger is known', async () => {
   await expect(deploy('billing', undefined)).rejects.toMatchObject({ code: 'unavailable' })
+})
+
+test("a stack's key may not take a layer that its host knows outside the stack", () => {
+  const ofStack = { ...grant, stack: 'billing', except: [], hosts: [] }
+  const take =
+    (isConfigured: boolean, ...images: Exclude<Image, 'lost'>[]) =>
+    () => {
+      const releases = images.map(image => ({ run: RUN[image] }))
+      assertLayerIsOfStack({ grants: [{ ...grant, apps: [], ofStack }] }, REPORTS.layer, { isConfigured, releases })
+    }
+  for (const allowed of [take(false), take(false, 'billing'), take(false, 'host', 'billing')]) allowed()
+  for (const refused of [take(true), take(false, 'host'), take(false, 'alone')])
+    expect(refused).toThrow('outside that stack')
 })
