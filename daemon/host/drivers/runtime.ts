@@ -151,10 +151,10 @@ export interface Runtime {
   /** Throws `refused` if the next workload would start without data that the current one has. Changes nothing. */
   verifyChange?(current: Workload, next: Workload): Promise<void>
   /**
-   * Undoes what another release's pre-deploy command or trial has done to the running instance's mounted files. Returns
+   * Undoes what another release's pre-deploy command or trial has done to the current instance's mounted files. Returns
    * false, at once, if none has run since the last call.
    */
-  restoreFiles?(instance: ProgramInstance): Promise<boolean>
+  restoreFiles?(image: Digest, run: RunSettings, instance: () => Promise<ProgramInstance>): Promise<boolean>
   /**
    * Creates a one-off command. `id` must be unique, and `directory` must not be shared with other commands. The run of a
    * one-shot app `isMain`, and takes over the app's data as a supervised program does.

@@ -2,14 +2,27 @@
 import { randomBytes } from 'node:crypto'
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import pino from 'pino'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { Engine } from '../../../daemon/host/drivers/container/engine.ts'
+import { EngineImages } from '../../../daemon/host/drivers/container/images.ts'
+import { sha256 } from '../../../protocol/index.ts'
+import { workspace } from '../../cli/images/build/support.ts'
+import { buildRelease, V0_3 } from '../../compat/old-build.ts'
 import { type App, type Machine, SITE_NEEDS, Site, SOON } from '../../netns/private-network/site.ts'
-import { PODMAN_NEEDS, run } from '../../support/containers.ts'
-import type { Daemon } from '../../support/daemons.ts'
-import { DOCKER_NEEDS } from '../../support/docker.ts'
+import {
+  busyboxImage,
+  PODMAN_NEEDS,
+  privatePodman,
+  run,
+  tarOf,
+  writeFiles as writeLayout,
+} from '../../support/containers.ts'
+import { type Daemon, sandbox } from '../../support/daemons.ts'
+import { DOCKER_NEEDS, startDocker } from '../../support/docker.ts'
 import { lacks } from '../../support/needs.ts'
 import { ENGINE_KINDS, useEngineHost } from './engine-host.ts'
-import { deploy, expectExit, writeFiles } from './fleet.ts'
+import { deploy, expectExit, untilAlive, writeFiles } from './fleet.ts'
 
 const OPTIONS = { timeout: 300_000 }
 
@@ -30,6 +43,8 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('fil
   const sh = (app: string, script: string) => shellIn(host.daemon(), app, script)
   const project = (app: string, files: Record<string, string> = {}) =>
     writeFiles(join(dirname(host.daemon().dir), 'apps', app), files)
+  const smallBlobsOf = async (app: string) =>
+    (await run('find', join(host.daemon().dir, 'layers', app, 'slots'), '-path', '*/blobs/*', '-size', '4')).split('\n')
   const stateOf = (app: string, file: string) => expect.poll(() => host.state(app, file), SOON)
 
   test('read-only files follow their release, and nest with other mounts', async () => {
@@ -79,6 +94,15 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('fil
     await stateOf('other', 'log').toBe('three\n')
     for (const app of ['site', 'other']) expectExit(await ctl('undeploy', app, '--purge'), 0)
     await expect.poll(() => readdirSync(join(host.daemon().dir, 'layers/site/container/files')), SOON).toEqual([])
+  })
+
+  test('a drift scan notices a change to the files in the slot', async () => {
+    project('tool', { conf: 'good\n' })
+    const run = { files: ['./conf:/conf'], volumes: ['state:/state'], drift: { every: '1s' } }
+    expectExit(await host.deploy('tool', { script: 'cat /conf >>/state/log', run }), 0)
+    const [blob] = await smallBlobsOf('tool')
+    writeFileSync(blob!, readFileSync(blob!, 'latin1').replace('good', 'evil'), 'latin1')
+    await stateOf('tool', 'log').toBe('good\ngood\n')
   })
 
   test('a secret file is in memory while its container exists, and comes back after a reboot', async () => {
@@ -186,6 +210,20 @@ describe.skipIf(lacks(...SITE_NEEDS)).each(['podman', 'docker'] as const)('share
     await expect.poll(() => existsSync(inData('.stack-shop')), SOON).toBe(false)
   })
 
+  test('a failed one-shot app takes its changes out of a source that it shares', async () => {
+    const release = (name: string, version: string, more: Partial<App>) => {
+      writeFiles(join(site.box.dir, 'apps', `code-${name}`), { 'src/version': version })
+      const files = [{ source: 'src', target: '/app', volume: 'media' }]
+      return sharing('code', name, '/tmp', { ...more, run: { files, ...more.run } })
+    }
+    const migrate = { script: 'busybox grep 1 /app/version', run: { oneShot: true } }
+    const version = () => readFileSync(inData('.stack-code/volumes/media/version'), 'utf8')
+    expectExit(await release('migrate', '1', migrate), 0)
+    expect(statSync(inData('.stack-code/volumes/media/version')).uid).toBe(1000)
+    expect((await release('migrate', '2', migrate)).code).not.toBe(0)
+    await expect.poll(version, { timeout: 20_000 }).toBe('1')
+  })
+
   test('the volume of one app goes to the stack, is found by a rollback, and is guarded', async () => {
     const app = { script: '{ echo start >>/media/log; sleep 3600; }' }
     const log = () => readFileSync(inData('.stack-old/volumes/media/log'), 'utf8')
@@ -199,5 +237,51 @@ describe.skipIf(lacks(...SITE_NEEDS)).each(['podman', 'docker'] as const)('share
     expect(held.stderr).toMatch(/held back because .*media had data/)
     const renamed = await sharing('old', 'postgres', 'media:/media', app)
     expect(renamed.stderr).toMatch(/the shared volume .* which old-db used, is missing/)
+  })
+})
+
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image', OPTIONS, () => {
+  test.each(['podman', 'docker'] as const)('is loaded into %s once for all releases that have it', async name => {
+    const docker = name === 'docker' ? await startDocker() : undefined
+    for (const [variable, value] of Object.entries(docker?.env ?? {})) vi.stubEnv(variable, value)
+    const close = docker?.close ?? (await privatePodman({ hasNetwork: false }))
+    onTestFinished(() => close().finally(() => vi.unstubAllEnvs()), 120_000)
+    const [dir, files, engine] = [workspace(), await busyboxImage({}, {}), { name } as Engine]
+    const ensure = (app: string, slot: string) =>
+      new EngineImages(app, dir, join(dir, app), pino({ level: 'silent' })).ensure(
+        engine,
+        sha256(Buffer.from(app)),
+        slot,
+      )
+    await writeLayout(join(dir, 'a'), files)
+    const { layers } = await ensure('web', join(dir, 'a'))
+    // A second load would fail.
+    for (const layer of layers) rmSync(join(dir, 'a', layer))
+    await ensure('worker', join(dir, 'a'))
+  })
+
+  test('with files is stored and passed on by fleetd 0.3, which refuses to run it', async () => {
+    await buildRelease(V0_3)
+    const close = await privatePodman({ hasNetwork: false })
+    const box = await sandbox()
+    const [old, current] = await box.fleet(2, index =>
+      index === 0 ? { group: 'old', program: V0_3.fleetd } : { group: 'web' },
+    )
+    onTestFinished(async () => {
+      current!.kill('SIGKILL')
+      await close()
+      await box.close()
+    }, 120_000)
+    await untilAlive(old!, 2)
+    const dir = writeFiles(join(box.dir, 'app'), { conf: 'passed on\n' })
+    await writeLayout(dir, { 'image.tar': await tarOf(await busyboxImage({}, { StopSignal: 'SIGKILL' })) })
+    const file = {
+      name: 'app',
+      source: 'oci-archive:image.tar',
+      run: { command: 'sleep 3600', files: ['./conf:/conf'] },
+    }
+    expect((await deploy(old!, dir, { ...file, group: 'old' })).stderr).toMatch(/files.*upgrade fleetd/)
+    expectExit(await deploy(old!, dir, { ...file, group: 'web' }), 0)
+    expect(await shellIn(current!, 'app', 'cat /conf')).toBe('passed on\n')
   })
 })

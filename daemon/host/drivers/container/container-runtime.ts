@@ -91,12 +91,14 @@ export class ContainerRuntime implements Runtime {
   }
 
   hostVolumes(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
-    const shared = this.mountsOf(workload).flatMap(({ shared }) => shared?.data.volume(shared.name) ?? [])
+    const shared = this.mountsOf({ ...workload, fromRelease: false }).flatMap(
+      ({ shared }) => shared?.data.volume(shared.name) ?? [],
+    )
     return [...this.hostPaths(workload), ...new Set(shared)]
   }
 
-  restoreFiles(instance: ProgramInstance): Promise<boolean> {
-    return this.storage.restore(instance, () => this.storageUser(instance))
+  restoreFiles(image: Digest, run: RunSettings, instance: () => Promise<ProgramInstance>): Promise<boolean> {
+    return this.storage.restore(image, run, async () => this.storageUser(await instance()))
   }
 
   async limitProblem({ resources }: RunSettings): Promise<string | undefined> {
@@ -299,7 +301,8 @@ export class ContainerRuntime implements Runtime {
 
   /** The paths of the host that the container may write to. */
   private hostPaths(workload: Pick<Workload, 'run' | 'fromRelease'>): string[] {
-    const { mounts } = this.plan(workload)
+    // Listing them needs no consent. Mounting them does.
+    const mounts = this.mountsOf({ ...workload, fromRelease: false })
     return mounts.filter(({ kind, options }) => kind === 'host' && !options.includes('ro')).map(({ source }) => source)
   }
 

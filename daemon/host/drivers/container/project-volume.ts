@@ -1,6 +1,6 @@
 // Keeps a writable `source` in step with the project, as `git pull` does below a bind mount: only the files that
 // differ between two releases are written or removed. Apps may change the volume meanwhile, so no link is followed.
-import { chownSync, readdirSync, rmdirSync, type Stats, unlinkSync } from 'node:fs'
+import { chownSync, rmdirSync, type Stats, unlinkSync } from 'node:fs'
 import { mkdir, readFile, utimes } from 'node:fs/promises'
 import { dirname, join, posix } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -8,7 +8,7 @@ import * as z from 'zod'
 import { FleetError, parseJson, type settings, sha256 } from '../../../../protocol/index.ts'
 import { type Entry, openBeneath, type PathHandle } from '../../../../rollout/index.ts'
 import { writeDurably } from '../../../base/state/index.ts'
-import { directoryId, isProjectFile, projectFileTime } from '../data/disk.ts'
+import { contentsOf, directoryId, isProjectFile, projectFileTime } from '../data/disk.ts'
 import { makeDirectory } from '../slots/permissions.ts'
 import type { FileAccess, Owner } from './access.ts'
 import { type SourceArchive, withSourceArchive } from './source-archive.ts'
@@ -83,6 +83,8 @@ class Update {
   readonly skipped: string[] = []
   private readonly writes: Entry[] = []
   private removals: string[] = []
+  /** Whether the volume has only what other mounts have left in it, such as their directories. */
+  private isUnused = false
 
   constructor(
     private readonly volume: ProjectVolume,
@@ -92,7 +94,8 @@ class Update {
 
   /** Unless the volume `isKnown`, as after a restore, it also gets each file that it lacks or that no app has changed. */
   async plan(isKnown: boolean): Promise<void> {
-    const { file, access } = this.volume
+    const { root, path: top, file, access } = this.volume
+    this.isUnused = !isKnown && (await contentsOf(join(root, top))) === 'none'
     for await (const entry of this.archive.entries()) {
       const { path } = entry
       const fingerprint =
@@ -170,7 +173,7 @@ class Update {
       const setting = { owner, mode: access.modeOf(entry) }
       if (entry.type === 'directory') {
         if (found === undefined) makeDirectory(parent, base, setting.mode, owner)
-        else if (isTop && access.owner !== undefined && found.info.uid === 0 && readdirSync(found.path).length === 0)
+        else if (isTop && access.owner !== undefined && found.info.uid === 0 && this.isUnused)
           chownSync(found.path, access.owner.uid, access.owner.gid)
       } else if (isTop && entry.type === 'file' && found?.info.isFile() && found.info.nlink === 1)
         await this.archive.overwrite(entry, found, setting)

@@ -7,7 +7,7 @@ import { erase, openBeneath } from '../../../../rollout/index.ts'
 import { exclusively } from '../../../base/serial-queue.ts'
 import { syncDirectory } from '../../../base/state/index.ts'
 import type { DataOwners } from '../data/data-owners.ts'
-import { eraseEntry, readMounts, volumeContents } from '../data/disk.ts'
+import { eraseEntry, readMounts, resolved, volumeContents } from '../data/disk.ts'
 import { possibleStacksOf, StackData } from '../data/stack-data.ts'
 import { type Mount, type SharedVolume, VOLUMES, volumeNameOf } from './mounts.ts'
 
@@ -98,7 +98,7 @@ export class SharedVolumes {
       )
     if (!existsSync(own) || lstatSync(own).isSymbolicLink()) return false
     const isFree = !existsSync(shared) || (others.length === 0 && (await volumeContents(shared)) === 'none')
-    if (isFree && (await this.canMove(own, stack))) return true
+    if (isFree && (await this.canMove(own, name, stack))) return true
     if ((await volumeContents(own)) === 'none') return false
     const cause = isFree ? 'is on another file system' : 'the stack has a volume of that name already'
     throw new FleetError(
@@ -109,9 +109,9 @@ export class SharedVolumes {
   }
 
   /** Whether one rename can move the volume, which a container that has it mounted does not notice. */
-  private async canMove(own: string, stack: StackData): Promise<boolean> {
-    const real = await realpath(own)
+  private async canMove(own: string, name: string, stack: StackData): Promise<boolean> {
+    const ends = await Promise.all([own, stack.volume(name)].map(resolved))
     const to = await stat(existsSync(stack.volumes) ? stack.volumes : dirname(stack.path))
-    return to.dev === (await stat(real)).dev && !(await readMounts()).some(({ point }) => point === real)
+    return to.dev === (await stat(own)).dev && !(await readMounts()).some(({ point }) => ends.includes(point))
   }
 }

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, realpath } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import pLimit from 'p-limit'
-import { FleetError, sha256 } from '../../../../protocol/index.ts'
+import { type Digest, FleetError, type RunSettings, sha256 } from '../../../../protocol/index.ts'
 import { exclusively } from '../../../base/serial-queue.ts'
 import type { ProgramInstance, RuntimeInit } from '../runtime.ts'
 import { fillSecrets } from '../variables/secret-references.ts'
@@ -46,7 +46,7 @@ export class AppStorage {
   /** The app's containers share its volumes, so only one at a time may fill them. */
   private readonly oneFill = pLimit(1)
   /** The release whose files were last put into the app's volumes. */
-  private applied: string | undefined
+  private applied: Digest | undefined
 
   constructor(private readonly init: StorageInit) {
     this.data = init.host.dataDirectory(init.layer)
@@ -101,18 +101,20 @@ export class AppStorage {
   }
 
   /**
-   * Gives a running release its own files back, after a container of another release has run beside it. `containerOf` is
+   * Gives the current release its own files back, after a container of another release has run beside it. `containerOf` is
    * called only if that may be so. Returns whether it was.
    */
-  async restore({ image, run }: ProgramInstance, containerOf: () => Promise<StorageUser>): Promise<boolean> {
+  async restore(image: Digest, run: RunSettings, containerOf: () => Promise<StorageUser>): Promise<boolean> {
     if (this.applied === image) return false
     this.applied = image
     if (run.files?.some(({ volume }) => volume !== undefined) !== true) return true
     await this.oneFill(async () => {
       const container = await containerOf()
       for (const mount of namedVolumesOf(container.mounts)) {
-        const exists = existsSync(join(mount.shared?.data.path ?? this.data, mount.source))
-        if (mount.file !== undefined && exists) await this.fill(container, mount, false)
+        const { shared, source, file } = mount
+        const hasJoined = shared?.data.isUsedBy(shared.name, this.init.layer) ?? true
+        if (file !== undefined && hasJoined && existsSync(join(shared?.data.path ?? this.data, source)))
+          await this.fill(container, mount, false)
       }
     })
     return true

@@ -153,8 +153,10 @@ export class Instance implements MonitoredProgram {
     if (spec === undefined) this.monitor.update()
     else await this.program.start(spec)
     // The run of a one-shot app may have left data, which no start has looked for.
-    if (this.workload()?.run.oneShot && this.place()?.slot === this.layer.context.slots.current().slot)
-      await this.layer.data.watch([])
+    const { workloads, context, data } = this.layer
+    const workload = this.workload()
+    if (workload?.run.oneShot && this.place()?.slot === context.slots.current().slot)
+      await data.watch(workloads.runtimes.of(workload)?.hostVolumes?.(workload) ?? [])
   }
 
   async stop(): Promise<void> {
@@ -193,8 +195,13 @@ export class Instance implements MonitoredProgram {
 
   /** Call while no other release of the app runs. One that has run may also have moved a volume to the stack. */
   async restoreFiles(): Promise<void> {
-    const instance = this.program.state().state === 'running' ? this.started?.instance : undefined
-    if (instance && (await this.layer.workloads.runtimes.of(this.workload()!)!.restoreFiles?.(instance)))
+    const { workloads } = this.layer
+    const [place, workload] = [this.place(), this.workload()]
+    if (place === undefined || workload === undefined) return
+    // A one-shot app never starts an instance.
+    const instance = async (): Promise<ProgramInstance> =>
+      this.started?.instance ?? workloads.resolveForCommand(workload, place.digest, place.directory)
+    if (await workloads.runtimes.of(workload)?.restoreFiles?.(place.digest, workload.run, instance))
       await this.watchData()
   }
 

@@ -14,16 +14,17 @@ import { contentsOf } from '../../../../../daemon/host/drivers/data/disk.ts'
 import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
 import { sh } from '../../../../cli/images/build/support.ts'
 import { type Files, tarOf, writeFiles } from '../../../../support/containers.ts'
+import { lacks } from '../../../../support/needs.ts'
 import { dir, slot, useDirectories } from './runtime-support.ts'
 
 useDirectories()
 
 /** Puts a tar into the slot, and returns the entry of `run.files` that mounts it. */
-async function released(entries: Files) {
+async function released(entries: Files, uid = 0) {
   const bytes = await tarOf(entries)
   await writeFiles(slot, { [`blobs/sha256/${sha256(bytes)}`]: bytes })
   const file = { source: 'conf', target: '/conf', digest: sha256(bytes) }
-  return { file, access: fileAccessFor({ name: 'podman' } as Engine, { uid: 0, gid: 0 }, file) }
+  return { file, access: fileAccessFor({ name: 'podman' } as Engine, { uid, gid: 0 }, file) }
 }
 
 const inSource = (files: Files): Files => ({
@@ -34,9 +35,9 @@ const inSource = (files: Files): Files => ({
 describe('a writable source', () => {
   const inVolume = (path = ''): string => join(dir, 'conf', path)
   const contents = (): string => sh(inVolume(), 'grep -r . | sort | xargs').trim()
-  async function start(files: Files, app = 'web'): Promise<string[]> {
+  async function start(files: Files, app = 'web', uid = 0): Promise<string[]> {
     const where = { root: dir, path: 'conf', records: join(dir, 'records'), slot, mountPoints: [] }
-    return updateProjectVolume({ ...where, ...(await released(inSource(files))), app, keepsVersion: false })
+    return updateProjectVolume({ ...where, ...(await released(inSource(files), uid)), app, keepsVersion: false })
   }
 
   test("is not data until the app writes to it, and keeps what the project's changes do not touch", async () => {
@@ -67,6 +68,12 @@ describe('a writable source', () => {
     await writeFiles(inVolume(), { a: 'app' })
     await start({ a: '1', b: '1' })
     expect(contents()).toBe('a:app b:1')
+  })
+
+  test.skipIf(lacks('root'))('gets its owner although another app has created a directory in it first', async () => {
+    mkdirSync(inVolume('data'), { recursive: true })
+    await start({ a: '1' }, 'web', 1000)
+    expect([inVolume(), inVolume('a')].map(path => statSync(path).uid)).toEqual([1000, 1000])
   })
 
   test('follows no link that the app has put in the place of a file or directory', async () => {
