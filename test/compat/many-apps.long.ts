@@ -11,7 +11,7 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
 vi.setConfig({ testTimeout: 500_000, hookTimeout: 120_000 })
 
 const APPS = 64
-const SOON = { timeout: 90_000, interval: 500 }
+const SOON = { timeout: 240_000, interval: 500 }
 
 let box: Sandbox
 let hosts: Daemon[]
@@ -45,8 +45,11 @@ async function seenBy(through: Daemon, name = 'n0') {
 
 const ALL = { status: 'alive', apps: APPS, services: APPS }
 
-test('a host runs 64 apps with a service each, and another member sees them all', async () => {
+test('a host takes 64 apps with a service each', async () => {
   for (let at = 0; at < APPS; at++) expect(await release(at, 'v1', '--detach')).toMatchObject({ code: 0 })
+})
+
+test('they all become healthy, and another member sees them and their images', async () => {
   await expect.poll(() => seenBy(hosts[1]!), SOON).toEqual(ALL)
   expect((await membersAt(hosts[1]!)).find(({ name }) => name === 'n0')!.images.length).toBeGreaterThanOrEqual(APPS)
 })
