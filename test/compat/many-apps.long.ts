@@ -49,9 +49,10 @@ test('a host takes 64 apps with a service each', async () => {
   for (let at = 0; at < APPS; at++) expect(await release(at, 'v1', '--detach')).toMatchObject({ code: 0 })
 })
 
-test('they all become healthy, and another member sees them and their images', async () => {
+test('they all become healthy, and another member sees them and can fetch the last image', async () => {
   await expect.poll(() => seenBy(hosts[1]!), SOON).toEqual(ALL)
-  expect((await membersAt(hosts[1]!)).find(({ name }) => name === 'n0')!.images.length).toBeGreaterThanOrEqual(APPS)
+  const { layers } = (await membersAt(hosts[1]!)).find(({ name }) => name === 'n0')!
+  expect(await hosts[1]!.ctl('image', 'fetch', layers.at(-1)!.digest!)).toMatchObject({ code: 0 })
 })
 
 test('the apps survive a restart of the daemon', async () => {
@@ -65,7 +66,7 @@ test('fleetd 0.3 joins, sees the host, reads its drain permit, and does not beco
   await expect.poll(() => seenBy(old), SOON).toMatchObject({ status: 'alive', services: 16 })
   expect(await release(APPS - 1, 'v2')).toMatchObject({ code: 0 })
   expect((await release(APPS, 'v1')).stderr).toContain('maximum of 16 layers (128 once fleetd is upgraded on old)')
-  await hosts[0]!.json('node', 'drain', 'n0', '--reason', 'new disk')
+  expect(await hosts[0]!.ctl('node', 'drain', 'n0', '--reason', 'new disk')).toMatchObject({ code: 0 })
   const { permits, voters } = await old.json<LedgerView>('ledger', 'show', 'web')
   expect(permits).toMatchObject([{ name: 'n0', kind: 'drain' }])
   expect(voters.map(({ name }) => name)).not.toContain('old')
