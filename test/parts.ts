@@ -32,6 +32,7 @@ const FIRST_IN_CI = [
   'docs/stack',
   'packaging/first-fleet',
   'packaging/private-network',
+  'packaging/compose-guide',
 ].map(name => `test/${name}.long.ts`)
 
 const isSlow = (file: string): boolean =>

@@ -67,7 +67,7 @@ const ALLOW_DATA_LOSS: Flag = {
 export const APPS: readonly Spec[] = [
   {
     usage: 'deploy [path]',
-    summary: 'Build releases from deploy.yaml or a Compose file, and roll them out',
+    summary: 'Build, sign and roll out a deploy.yaml or a Compose file',
     flags: [
       GROUP,
       { flags: '--env <environment>', help: 'apply the overrides that deploy.yaml defines for this environment' },

@@ -47,6 +47,8 @@ export const phaseTint = (phase: RolloutPhase): Tint => {
 /** A command's own text output for a rollout's progress. JSON output is the same for all commands. */
 export interface Report extends View {
   readonly wording: StageWording
+  /** What to call the pre-deploy command, if not by the name of its setting. */
+  readonly command?: string
   /** Reports a rollout that has started and that the command does not wait for (--detach). */
   detach(status: RolloutStatusView): void
   /** Reports the rollout's outcome. `code` is the command's exit code. */
@@ -80,7 +82,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
     ended.abort()
   })
   const quorum = context.json ? undefined : watchQuorum(context, followed.group, report.note, ended.signal)
-  const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note)
+  const showPreDeploy = context.json ? undefined : followPreDeploy(context, report.note, report.command)
   let { generation, app } = followed
   /** The time at which the status stream disconnected. Undefined while connected, even if no updates arrive. */
   let lostAt: number | undefined

@@ -155,7 +155,7 @@ function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readines
   const doing = rolloutOptions.sign === undefined ? 'deploying' : 'planning to deploy'
   const lines = [`${doing} ${labelOf(manifest)} to ${count} of group ${group}`, ...placementLines(facts)]
   const rollout = {
-    action: 'deploy',
+    action: facts.file.run.oneShot === undefined ? 'deploy' : 'run',
     group,
     layer: release.layer,
     image: digestOf(manifest),

@@ -18,7 +18,13 @@ const MAX_LISTED = 5
 const MAX_RECOVERY_MS = 30_000
 const POLL_MS = 500
 
-export type Action = 'deploy' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
+/** `run` is the deploy of a one-shot app. */
+export type Action = 'deploy' | 'run' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
+
+const WORDINGS: Partial<Record<Action, Report['wording']>> = {
+  removal: { brief: true, entered: {}, done: 'stopped' },
+  run: { brief: true, entered: {}, done: 'completed' },
+}
 
 export const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(plain(text)))
 
@@ -26,13 +32,15 @@ export function appReport(context: Context, app: string, action: Action): Report
   const say = (line: string): void => announce(context, line)
   const complain = (line: string): void => void context.terminal.stderr.write(`${line}\n`)
   const subjectOf = ({ image }: RolloutStatusView): string =>
-    `the ${action} of ${action === 'deploy' ? (image?.version ?? app) : app}`
+    `the ${action} of ${action === 'deploy' || action === 'run' ? (image?.version ?? app) : app}`
   let lastDelay = ''
   return {
-    wording:
-      action === 'removal'
-        ? { brief: true, entered: {}, done: 'stopped' }
-        : { brief: true, entered: { starting: 'starting', reverting: 'rolling back' }, done: 'healthy' },
+    wording: WORDINGS[action] ?? {
+      brief: true,
+      entered: { starting: 'starting', reverting: 'rolling back' },
+      done: 'healthy',
+    },
+    ...(action === 'run' && { command: 'the command' }),
     note: context.say,
     show(status) {
       const delay = delayOf(status)
@@ -87,6 +95,7 @@ function failureOf({ cause, reason }: RolloutStatusView, failures: readonly Fail
 function successOf(app: string, action: Action, status: RolloutStatusView): string {
   const { image, ok, total, failed } = status
   const hosts = `${ok === total ? '' : `${ok} of `}${plural(total, 'host')}${failed === 0 ? '' : `, ${failed} failed`}${skippedText(status)}`
+  if (action === 'run') return `${image?.version ?? app} has run`
   if (action === 'removal') return `${app} was removed from ${hosts}`
   return `${image?.version ?? app} ${action === 'restart' ? 'was restarted' : 'runs'} on ${hosts}`
 }

@@ -12,12 +12,13 @@ const OUTPUT_LINES = 20
 export function followPreDeploy(
   { client }: Context,
   print: (line: string) => void,
+  name: string = PRE_DEPLOY,
 ): (status: RolloutStatusView) => Promise<void> {
   let seen: 'nothing' | 'start' | 'end' = 'nothing'
   return async ({ group, app, preDeploy: run }) => {
     if (run === undefined || app === undefined || seen === 'end') return
     const host = printable(run.name)
-    if (seen === 'nothing') print(`${host}: running ${PRE_DEPLOY}`)
+    if (seen === 'nothing') print(`${host}: running ${name}`)
     seen = run.end === null ? 'start' : 'end'
     if (run.end === null || run.end.outcome === 'lost') return
     const query = { node: run.node, job: PRE_DEPLOY, since: `${run.since}`, tail: `${OUTPUT_LINES}` }
@@ -26,6 +27,6 @@ export function followPreDeploy(
         if (update.type === 'lines') for (const { text } of update.lines) print(`  | ${printable(text)}`)
       })
       .catch(() => undefined)
-    print(`${host}: ${PRE_DEPLOY} ${describeResult(run.end)}`)
+    print(`${host}: ${name} ${describeResult(run.end)}`)
   }
 }

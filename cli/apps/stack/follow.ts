@@ -38,7 +38,7 @@ export async function followStack(
         if (line !== undefined) announce(own, line)
       }
       last = view
-      const paused = view.steps.find(step => step.paused)
+      const paused = view.steps.find(step => step.paused && step.state !== 'failed')
       if (paused === undefined) continue
       await followers.get(paused.app)
       const resume = `fleetctl rollout resume ${flagsFor({ group: view.group, app: paused.app })}`
@@ -145,7 +145,8 @@ async function reportFailure(context: Context, deploy: StackDeployView, begun: R
   const failed = steps.filter(({ state }) => state === 'failed').map(({ app }) => app)
   complain(context, `stack ${stack} failed at ${listed(failed.map(app => serviceOf(stack, app)))}`)
   for (const line of outcomesOf(deploy, app => begun.has(app))) context.terminal.stderr.write(`${line}\n`)
-  return (await readRollout(context, { group, app: failed[0]! })).phase === 'rolled-back' ? ROLLED_BACK : 1
+  const { phase } = await readRollout(context, { group, app: failed[0]! })
+  return phase === 'rolled-back' ? ROLLED_BACK : phase === 'paused' ? PAUSED : 1
 }
 
 function reportUndone(context: Context, deploy: StackDeployView): number {

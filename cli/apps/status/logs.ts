@@ -84,7 +84,10 @@ async function print(
 
 /** Returns a log line formatter that pads each host name to the longest name seen so far. */
 function textFormat({ paint }: Context, timestamps: boolean, stack: Stack | undefined): (line: StackLogLine) => string {
-  let width = 0
+  const labels = stack?.apps.flatMap(({ app, hosts }) =>
+    hosts.map(({ name }) => `${serviceOf(stack.name, app)} ${name}`),
+  )
+  let width = Math.max(0, ...(labels ?? []).map(label => label.length))
   return ({ name: host, app, job, at, text }) => {
     const name = [stack && serviceOf(stack.name, app!), host, job].filter(Boolean).join(' ')
     width = Math.max(width, name.length)
