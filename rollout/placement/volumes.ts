@@ -11,6 +11,7 @@ export interface VolumePartner {
   readonly app: string
   /** Empty if the app has no hosts yet, or runs on all of them. */
   readonly hosts: readonly NodeId[]
+  readonly isUndeployed: boolean
 }
 
 /** Lists an app's partners. `release` is its next release, if it is getting one. */
@@ -19,8 +20,12 @@ export function volumePartners(
   app: App,
   release?: Requirements,
 ): VolumePartner[] {
+  // An undeployed app's data is only for a new app to take over, such as the same service under another name.
+  const releasesOf = (each: App): Requirements[] =>
+    each.undeployedFrom === null || app.target === null ? neededByReplica(view, each) : []
   const volumesOf = (each: App): string[] =>
-    [...neededByReplica(view, each), view.pending?.get(each.layer)].flatMap(needs => needs?.volumes ?? [])
+    [...releasesOf(each), view.pending?.get(each.layer)].flatMap(needs => needs?.volumes ?? [])
+  const isMember = (node: NodeId): boolean => view.members.some(({ id, status }) => id === node && status !== 'left')
   const shared = new Set(release === undefined ? volumesOf(app) : release.volumes)
   if (shared.size === 0) return []
   const others = new Map(otherApps(view, app).map(other => [other, volumesOf(other)]))
@@ -31,9 +36,10 @@ export function volumePartners(
       if (!volumes.includes(volume)) continue
       others.delete(other)
       for (const each of volumes) shared.add(each)
-      const hosts = placedOn(view, other.undeployedFrom ?? other)
+      const isUndeployed = other.undeployedFrom !== null
+      const hosts = placedOn(view, other.undeployedFrom ?? other).filter(node => !isUndeployed || isMember(node))
       const isMoving = !isOver(other.phase) && (other.incoming?.length ?? 0) > 0
-      partners.push({ app: other.layer, hosts: isMoving ? other.incoming! : hosts })
+      partners.push({ app: other.layer, hosts: isMoving ? other.incoming! : hosts, isUndeployed })
     }
   return partners
 }

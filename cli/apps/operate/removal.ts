@@ -1,10 +1,17 @@
-import { type AppView, type Digest, type Manifest, type NodeId, UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
+import {
+  type AppView,
+  type Digest,
+  type Manifest,
+  type NodeId,
+  type Release,
+  UNDEPLOY_VERSIONS,
+} from '../../../protocol/index.ts'
 import { openTree, Warnings } from '../../../protocol/tree/index.ts'
 import type { Context } from '../../context.ts'
 import { measure } from '../../images/build/index.ts'
 import type { Signer } from '../../trust/signer.ts'
 import { type Host, preflight, rosterOf } from '../deploy/preflight.ts'
-import { publish, releaseManifest } from '../deploy/release.ts'
+import { manifestOf, publish, releaseManifest } from '../deploy/release.ts'
 
 export interface Removal {
   readonly image: Digest
@@ -21,7 +28,8 @@ export async function prepareRemoval(context: Context, signer: Signer, app: AppV
   const { app: layer, group } = app
   const empty = openTree([], new Warnings())
   const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
-  const release = { layer, run: {}, secrets: {}, select: {}, undeploy: purge ? 'purge' : 'keep-data' } as const
+  const run = purge ? {} : await keptVolumes(context, app)
+  const release = { layer, run, secrets: {}, select: {}, undeploy: purge ? 'purge' : 'keep-data' } as const
   const manifest = releaseManifest(layer, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
   const asked = await preflight(context, { group, layer }, manifest)
   const holders = asked.filter(({ hasLayer }) => hasLayer)
@@ -30,4 +38,10 @@ export async function prepareRemoval(context: Context, signer: Signer, app: AppV
   const chosen = holders.some(isUp) ? holders : [...holders, ...asked.filter(isUp).slice(0, 1)]
   const hosts = rosterOf(chosen) ?? chosen.map(({ node }) => node)
   return { image: await publish(context, signer, measured, manifest), manifest, asked, chosen, hosts }
+}
+
+/** Hosts ignore these settings. They let placement put a later app of the stack on the host that has the volumes. */
+async function keptVolumes(context: Context, { target }: AppView): Promise<Release['run']> {
+  const { stack, sharedVolumes } = (target && (await manifestOf(context, target.digest)))?.release?.run ?? {}
+  return sharedVolumes === undefined ? {} : { stack, sharedVolumes }
 }

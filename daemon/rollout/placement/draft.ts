@@ -103,9 +103,12 @@ export function assertBesidePartners(
   if (apart === undefined) return
   const names = (nodes: readonly NodeId[]): string =>
     nodes.map(node => members.find(({ id }) => id === node)?.name ?? node).join(', ')
+  const remedy = apart.isUndeployed
+    ? `place ${app} with that data, or delete it with "fleetctl undeploy ${apart.app} --purge"`
+    : 'give them the same placement'
   throw new FleetError(
     'refused',
-    `${app} and ${apart.app} share a volume, but would run on different hosts (${names(hosts)}; ${names(apart.hosts)}); give them the same placement`,
+    `${app} and ${apart.app} share a volume, but would run on different hosts (${names(hosts)}; ${names(apart.hosts)}); ${remedy}`,
   )
 }
 

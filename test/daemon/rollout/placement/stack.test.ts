@@ -60,6 +60,12 @@ function fleet() {
       if (data !== undefined) ledger.act({ type: 'record-data', app: layer, completed, from: null, to })
       return self
     },
+    undeployed(layer: string, host: Host, service: Service) {
+      self.runs(layer, host, service, 'with data')
+      releases.set(image(`${layer}:undeployed`), releaseOf(service))
+      ledger.roll(`${layer}:undeployed`, { layer, roster: [HOSTS[host]], placement: null })
+      return self
+    },
     draft: (layer: string, service: Service, chosen?: readonly NodeId[]) =>
       draftPlacement(view(), ledger.app(layer), placementOf(service), releaseOf(service), chosen),
     /** Places a stack, and returns the hosts in each app's plan, as fleetctl drafts it afterwards. */
@@ -109,6 +115,20 @@ describe('apps that share a volume', () => {
     const ledger = fleet().runs('postgres', 'c', UPLOADS, 'with data')
     expect(await ledger.place({ db: UPLOADS })).toEqual({ db: 'c' })
     expect(namesOf((await ledger.draft('db', UPLOADS)).change.assignment)).toBe('c')
+  })
+
+  test('follow an undeployed predecessor to its data', async () => {
+    const ledger = fleet().undeployed('postgres', 'c', UPLOADS)
+    expect(await ledger.place({ db: UPLOADS })).toEqual({ db: 'c' })
+    await expect(ledger.place({ db: { ...UPLOADS, hosts: ['a'] } })).rejects.toThrow(/undeploy postgres --purge/)
+  })
+
+  test('are not tied to an undeployed predecessor once they run, or once its host has left', async () => {
+    const moved = fleet().undeployed('postgres', 'c', UPLOADS).runs('db', 'a', UPLOADS)
+    expect(await moved.place({ db: UPLOADS })).toEqual({ db: 'a' })
+    const orphaned = fleet().undeployed('postgres', 'c', UPLOADS)
+    orphaned.members[2] = { ...orphaned.members[2]!, status: 'left' }
+    expect(await orphaned.place({ db: UPLOADS })).toEqual({ db: 'a' })
   })
 
   test('go to a host that has the ports and the memory for all of them', async () => {
