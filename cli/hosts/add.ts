@@ -240,9 +240,7 @@ async function prepare(job: Job, { host, info: before }: Candidate, fleet: strin
 
 async function create(job: Job, first: { host: Host; ready: Promise<Info> }, operator: KeyPair): Promise<Fleet> {
   const { name, client } = first.host
-  const claimed = first.ready.then(info =>
-    claim(client, info.id, operator, { ...inviteLabels(job.labels, info), once: true }),
-  )
+  const claimed = first.ready.then(info => claim(client, info.id, operator, { ...job.labels, once: true }))
   const [made] = await forEach(job, [claimed], result => [name, result])
   if (made === undefined)
     throw failureOf(job, 'no fleet was created; fix or omit the failed host, and run the command again')
@@ -254,7 +252,7 @@ async function admit(job: Job, { host, info: before }: { host: Host; info: Info 
   if (!(await isAlive(fleet, before.id))) {
     const labels = inviteLabels(job.labels, before)
     await join(job.context, { host, node: before.id }, { fleet, operator, labels })
-    if (labels.group === undefined && before.fleet === null)
+    if ((labels.group ?? labels.secretsOf) === undefined && before.fleet === null)
       printWarnings(job.context, [
         plain(
           `${host.name} does not get the secrets of group ${before.group}, which its own settings chose; set them with --allow-host ${before.name}, and pass --group ${before.group} for further hosts`,

@@ -10,6 +10,7 @@ import type { Host } from './host.ts'
 /** The labels that an invite assigns. The daemon reads them from the invite, so the host needs no configuration. */
 export interface Labels {
   readonly group?: string
+  readonly secretsOf?: string
   readonly zone?: string
   readonly tags?: Readonly<Record<string, string>>
 }
@@ -22,11 +23,11 @@ const POLL_MS = 200
 const DEFAULT_GROUP = 'default'
 
 /**
- * Returns the labels of a host's invite. Only an invite that names a group admits the host to that group's secrets. A
- * group that merely the host's own settings name is left out, or any host could choose whose secrets it gets.
+ * Returns the labels of a host's invite. Without `--group`, a host gets the secrets of the default group. It gets none
+ * of a group that merely its own settings name, or any host could choose whose secrets it gets.
  */
 export const inviteLabels = (given: Labels, { group }: Info): Labels =>
-  group === DEFAULT_GROUP ? { group, ...given } : given
+  given.group === undefined && group === DEFAULT_GROUP ? { ...given, secretsOf: group } : given
 
 /** Throws `refused` if the daemon belongs to another fleet, and `conflict` if it is a member with other labels. */
 export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }: Labels, name?: string): void {

@@ -18,6 +18,8 @@ export const inviteSchema = z.object({
   tags: tags.optional(),
   /** Admits one node only. fleetd 0.1 ignores this. */
   once: z.literal(true).optional(),
+  /** Gives the node this group's secrets as `group` does, but lets it move to another. fleetd 0.3 ignores this. */
+  secretsOf: label.optional(),
 })
 export type Invite = z.infer<typeof inviteSchema>
 export const INVITE: StatementKind<Invite> = {

@@ -28,6 +28,7 @@ interface Options {
   readonly once?: true
   readonly class?: 'cloud' | 'physical' | 'intermittent'
   readonly group?: string
+  readonly secretsOf?: string
   readonly zone?: string
   readonly tag?: Readonly<Record<string, string>>
 }
@@ -69,6 +70,7 @@ export async function createInvite(
     ...(options.once === true ? { once: true } : {}),
     ...(options.class === undefined ? {} : { class: options.class }),
     ...(options.group === undefined ? {} : { group: options.group }),
+    ...(options.secretsOf === undefined ? {} : { secretsOf: options.secretsOf }),
     ...(options.zone === undefined ? {} : { zone: options.zone }),
     ...(options.tag === undefined ? {} : { tags: options.tag }),
   })

@@ -26,9 +26,10 @@ export type MayHold = (statement: Statement<Secret>) => boolean
  */
 export function admissionOf(authority: Authority, { node, certificate, claims }: Applicant, now: Millis): MayHold {
   const certified = checkCertificate(authority, certificate, now)
-  const boundTo = certified.node === node ? certified.invite.body.group : undefined
+  const { group: boundTo, secretsOf = boundTo } = certified.invite.body
+  const invitedTo = certified.node === node ? secretsOf : undefined
   return ({ body: { group, hosts, payload } }) =>
     // Any host may store the record of a secret's removal, which contains no secret value. The record can then reach
     // hosts that only an earlier version of the secret listed in `hosts`.
-    payload === null || (claims === group && (boundTo === group || hosts.includes(node)))
+    payload === null || (claims === group && (invitedTo === group || hosts.includes(node)))
 }

@@ -93,13 +93,15 @@ test('adds a host with a warning if its DNS resolver cannot be set up', async ()
   })
 })
 
-test("without --group, a host's invite is for the default group, but never for a group that the host only claims", async () => {
+test("without --group, a host may change its group, and gets the default group's secrets but not those of one that it claims", async () => {
   const plain: StandInHost = await world.host('plain', {
     'GET /v1/info': async (...call) => ({ ...(await plain.fake.handlers['GET /v1/info'](...call)), group: 'default' }),
   })
   await add(['alpha'])
   const { stderr } = await add(['plain', 'beta'])
-  expect([plain, beta].map(({ tokens }) => tokens[0]!.invite.body.group)).toEqual(['default', undefined])
+  const invites = [plain, beta].map(({ tokens }) => tokens[0]!.invite.body)
+  expect(invites.map(({ group }) => group)).toEqual([undefined, undefined])
+  expect(invites.map(({ secretsOf }) => secretsOf)).toEqual(['default', undefined])
   expect(stderr).toMatch(/^warning: beta .* secrets of group web.*--allow-host/)
 })
 

@@ -57,6 +57,16 @@ describe('secret access control', () => {
     )
   })
 
+  test("an invite that names no group can give a host one group's secrets", async () => {
+    await site.add('stayed', undefined, 'web', { secretsOf: 'web' })
+    await site.add('moved', undefined, 'web', { secretsOf: 'default' })
+    expect(await outcomes(a, site.entry('first-value'))).toEqual({
+      a: 'stored',
+      stayed: 'stored',
+      moved: 'not-admitted',
+    })
+  })
+
   test("withholds a secret from a host not invited to its group, even with another host's certificate", async () => {
     const entry = await published('first-value')
     const [b, claimer, outsider] = [

@@ -41,9 +41,9 @@ export class Site {
   private clock = 0
 
   /** Adds and starts a host. `invitedTo` is the group in its invite, and `claims` is the group that it advertises. */
-  async add(name: string, invitedTo: string | undefined, claims = invitedTo ?? 'web'): Promise<Host> {
+  async add(name: string, invitedTo: string | undefined, claims = invitedTo ?? 'web', rest = {}): Promise<Host> {
     const dir = await mkdtemp(join(tmpdir(), 'fleetd-secrets-'))
-    const identity = node(this.fleet, invitedTo === undefined ? {} : { group: invitedTo })
+    const identity = node(this.fleet, invitedTo === undefined ? rest : { group: invitedTo })
     const host = { ...identity, name, dir, notes: [], group: claims } as unknown as Host
     this.hosts.push(host)
     await this.start(host)
