@@ -61,9 +61,9 @@ export function covers(grant: Deployer, { app, layer, group, stack, secrets = []
   )
 }
 
-/** The stack that an image is in. The empty release that `undeploy` rolls out fits any. */
+/** The stack that an image is in. The empty release that `undeploy` rolls out fits any, unless it names one. */
 export function stackUse({ release }: Pick<Manifest, 'release'>): Pick<Use, 'stack'> {
-  if (release?.undeploy !== undefined) return {}
+  if (release?.undeploy !== undefined && release.run.stack === undefined) return {}
   return { stack: typeof release?.run.stack === 'string' ? release.run.stack : null }
 }
 

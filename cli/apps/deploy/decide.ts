@@ -59,7 +59,8 @@ function ingressRefusal({ group, neighbours, release }: Facts, options: DeployOp
 
 function decideForApp(facts: Facts, options: DeployOptions): ChangeSet | Refusal {
   const progress = progressOf(facts)
-  const conflict = progress === 'new' ? (stackConflict(facts) ?? versionConflict(facts, facts.namesakes)) : undefined
+  const conflict =
+    progress === 'new' ? (stackConflict(facts, options) ?? versionConflict(facts, facts.namesakes)) : undefined
   if (conflict !== undefined) return { type: 'refusal', warnings: [], error: conflict }
   const general = facts.hasWaited ? [] : releaseWarnings(facts)
   if (progress !== 'new' && !needsReadiness(facts, options))
@@ -94,11 +95,17 @@ const withWarnings = (warnings: readonly string[], changes: ChangeSet): ChangeSe
 })
 
 /** App b-c of stack a and app c of stack a-b have the same name, and would share their data. */
-function stackConflict({ file, release, running }: Facts): FleetError | undefined {
+function stackConflict({ file, release, running }: Facts, { stack }: DeployOptions): FleetError | undefined {
   const [before, after] = [running?.release?.run.stack, release.run.stack]
+  const exists = `${file.path}: app ${release.layer} already exists`
+  // A deploy file names its app, and so may move it into a stack. A Compose project may have the name by chance.
+  if (stack !== undefined && before === undefined && running !== undefined)
+    return new FleetError(
+      'conflict',
+      `${exists} outside the stack; choose another project name, or undeploy that app for the service to take its place and its data`,
+    )
   if (before === undefined || after === undefined || before === after) return undefined
-  const message = `${file.path}: app ${release.layer} already exists in stack ${before}; choose another name or stack`
-  return new FleetError('conflict', message)
+  return new FleetError('conflict', `${exists} in stack ${before}; choose another name or stack`)
 }
 
 function noHostRefusal({ file, placement, group }: Facts, hosts: readonly Host[]): FleetError | undefined {

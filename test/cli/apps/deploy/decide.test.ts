@@ -37,11 +37,12 @@ interface Case extends Partial<Record<keyof Facts, unknown>> {
   readonly hosts?: readonly object[]
   readonly healthcheck?: string
   readonly bundle?: string
+  readonly stack?: string
   readonly rolloutOptions?: DeployOptions['rollout']
 }
 
 /** Decides to deploy v2 over v1. Like the real gathering, it asks the hosts only if the decision needs them. */
-function decided({ hosts = SERVERS, healthcheck = 'present', bundle, rolloutOptions = {}, ...changes }: Case) {
+function decided({ hosts = SERVERS, healthcheck = 'present', bundle, stack, rolloutOptions = {}, ...changes }: Case) {
   const facts = {
     file: { path: 'deploy.yaml', run: {} },
     group: 'web',
@@ -58,7 +59,7 @@ function decided({ hosts = SERVERS, healthcheck = 'present', bundle, rolloutOpti
     hasWaited: false,
     ...changes,
   } as Facts
-  const options = { bundle, rollout: rolloutOptions }
+  const options = { bundle, stack, rollout: rolloutOptions }
   const readiness = needsReadiness(facts, options) ? { hosts, healthcheck, uploadBytes: 1024 } : undefined
   return { ...decide({ ...facts, readiness } as Facts, options), asksHosts: readiness !== undefined }
 }
@@ -137,6 +138,12 @@ test.each<[string, Case, string, string]>([
     { running: manifestOf('v1', { stack: 'a-b' }), release: releaseWith({ stack: 'a' }) },
     'conflict',
     'already exists in stack a-b',
+  ],
+  [
+    "an app in no stack has the name of a Compose project's service",
+    { stack: 'a', release: releaseWith({ stack: 'a' }) },
+    'conflict',
+    'already exists outside the stack',
   ],
   ['no host matches', { ...EXPORTS, hosts: [] }, 'refused', 'deploy.yaml: rollout.select matches no host'],
   ['it is exported for servers', { ...EXPORTS, hosts: SERVERS }, 'refused', 'has no such hosts'],

@@ -374,6 +374,7 @@ test('the OpenAPI document lists every route with its parameters and body', asyn
     'image',
     'coordination',
     'placement',
+    'assignment',
     'allowDataLoss',
     'supersedes',
     'select',

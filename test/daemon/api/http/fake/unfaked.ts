@@ -2,6 +2,7 @@ import { INVITE_ROUTES } from '../../../../../protocol/api/invites.ts'
 import { JOB_ROUTES } from '../../../../../protocol/api/jobs.ts'
 import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
 import { DNS_ROUTES } from '../../../../../protocol/api/services.ts'
+import { STACK_ROUTES } from '../../../../../protocol/api/stacks.ts'
 import { APP_ROUTES, LOG_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
 
 /** Routes that the fake does not implement, because they are tested against real daemons. They return `not-found`. */
@@ -12,5 +13,6 @@ export const UNFAKED_ROUTES = {
   ...JOB_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
+  ...STACK_ROUTES,
   ...UPLOAD_ROUTES,
 } as const
