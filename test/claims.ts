@@ -25,7 +25,7 @@ export const CLAIMS: Readonly<Record<string, readonly string[]>> = {
   'passes images from device to device': ['process/bundles.test.ts'],
   'their data does not move': ['process/placement/data.test.ts'],
   'behind NAT talk through a third': ['netns/nat.test.ts', 'netns/unattended/nat.long.ts'],
-  'up to 16 apps and other layers': ['process/placement/layer-limit.long.ts'],
+  'up to 128 apps and other layers': ['process/placement/layer-limit.long.ts'],
   'a killed daemon is detected': ['process/serf-program.test.ts'],
   'An update of libssl': ['process/images/patches.test.ts'],
 }
