@@ -61,6 +61,13 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     writeFileSync(join(directory, file), text.replace(from, to))
   }
 
+  /** Like a host from `host add`, each lets releases have power over it, so that only the key's limits refuse that. */
+  function admit(machine: Machine) {
+    const config = join(site.box.dir, `${machine.name}.yaml`)
+    writeFileSync(config, 'releaseUsers: [root]\n')
+    return site.join(machine, { flags: ['--config', config] })
+  }
+
   const reportOf = ({ address }: Machine) => a.get(`http://${address}:8080/api/report`)
 
   /** Uploads a file, and returns what the shop answers once the worker has handled it. */
@@ -91,7 +98,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     a = await site.plug('a', 'podman')
     b = await site.plug('b', 'docker')
     c = await site.plug('c', 'docker')
-    await Promise.all([site.join(a), type(`${IMPORT} podman ${IMAGES}`), type(`${IMPORT} docker ${IMAGES}`, { on: b })])
+    await Promise.all([admit(a), type(`${IMPORT} podman ${IMAGES}`), type(`${IMPORT} docker ${IMAGES}`, { on: b })])
     first = await copyOfProject('first')
     second = await copyOfProject('second')
   }, 180_000)
@@ -121,7 +128,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
   })
 
   test('gives the same answers on three hosts, beside a first copy that it does not touch', async () => {
-    await Promise.all([site.join(b), site.join(c)])
+    await Promise.all([admit(b), admit(c)])
     await untilAlive(a.daemon, 3)
     const before = containers()
     // Without this, the hosts that have nothing yet would get all of the second copy.
