@@ -23,7 +23,13 @@ const thrownBy = async (work: () => unknown): Promise<string> => {
 describe('secret set', () => {
   const adviceIf = (unreachable: string[]): Promise<string> => {
     const context = { client: { call: async () => ({ secrets: [], unreachable }) }, keyFile: '/nonexistent' }
-    const file = { name: 'shop', layer: 'shop', run: { secrets: ['TOKEN'] }, placeOf: () => 'deploy.yaml:3' }
+    const file = {
+      name: 'shop',
+      layer: 'shop',
+      run: { secrets: ['TOKEN'] },
+      usedSecrets: ['TOKEN'],
+      placeOf: () => 'deploy.yaml:3',
+    }
     return thrownBy(() => releaseOf(context as never, file as never, 'web'))
   }
 
