@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
 
   /** Like a host from `host add`, each lets releases have power over it, so that only the key's limits refuse that. */
   function admit(machine: Machine) {
-    const config = join(site.box.dir, `${machine.name}.yaml`)
+    const config = join(site.box.dir, `${machine.name}-consent.yaml`)
     writeFileSync(config, 'releaseUsers: [root]\n')
     return site.join(machine, { flags: ['--config', config] })
   }

@@ -1,12 +1,12 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { stringify } from 'yaml'
-import type { LedgerView } from '../../protocol/index.ts'
-import { PATIENT, untilAlive, writeFiles } from '../process/deploy/fleet.ts'
-import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { runFleetctl } from '../support/fleetctl.ts'
-import { membersAt } from '../support/http.ts'
-import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
+import type { LedgerView } from '../../../protocol/index.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from '../../compat/old-build.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { runFleetctl } from '../../support/fleetctl.ts'
+import { membersAt } from '../../support/http.ts'
+import { PATIENT, untilAlive, writeFiles } from '../deploy/fleet.ts'
 
 vi.setConfig({ testTimeout: 500_000, hookTimeout: 120_000 })
 
