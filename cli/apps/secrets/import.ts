@@ -22,7 +22,7 @@ const TITLES: Readonly<Record<SecretState, string>> = {
 
 export async function importFile(context: Context, file: string, options: ScopeOptions & HostOptions): Promise<void> {
   const entries = await readEntries(context, file)
-  const { stack, ...found } = await findScope(context, options, [...entries.keys()])
+  const { stack, ...found } = await findScope(context, options, [...entries.keys()], 'import')
   const { group } = found
   const recipients = { ...found, ...chooseHosts(context, found, options) }
   const signer = await signerOf(context)

@@ -12,6 +12,7 @@ import {
 import type { Context } from '../../context.ts'
 import { printWarnings } from '../../output/warnings.ts'
 import { deployFileGroup } from '../file/file.ts'
+import { readStack } from '../stack/find.ts'
 import { projectHere } from './project.ts'
 
 export interface GroupOption {
@@ -90,32 +91,45 @@ export async function findSecret(
   assertSecretName(name)
   if (prefix !== undefined && (options.stack ?? prefix) !== prefix)
     throw new FleetError('bad-input', 'give the stack either before the name or with --stack')
-  const found = await findScope(context, { ...options, ...(prefix && { stack: prefix }) }, [name])
+  const found = await findScope(context, { ...options, ...(prefix && { stack: prefix }) }, [name], 'set or rm')
   return { ...found, name: storedNameIn(found.stack, name) }
 }
 
 /**
  * Decides whose secrets `names` are. Without --stack, they are the project's in the directory of a Compose project.
  * Beside deploy files they are the group's, as they were before stacks had secrets, unless the stack has one of them.
+ * So they are for `set` and `rm` until the fleet knows the stack, since many repositories have a Compose file for
+ * development only.
  */
 export async function findScope(
   context: Context,
   options: ScopeOptions,
   names: readonly string[],
+  command: 'import' | 'set or rm',
 ): Promise<Group & SecretScope> {
   if (typeof options.stack === 'string') assertStackName(options.stack)
   const isOfGroup = options.stack === false || (options.stack === undefined && names.includes(settings.INGRESS_SECRET))
-  const needsProject = options.group === undefined || (options.stack === undefined && !isOfGroup)
-  const project = needsProject ? await projectHere(context, options.stack === undefined && !isOfGroup) : undefined
+  const isOpen = options.stack === undefined && !isOfGroup
+  const project =
+    options.group === undefined || isOpen ? await projectHere(context, isOpen && command === 'import') : undefined
   const named = options.group ?? project?.group
   const found = await findGroup(context, named === undefined ? {} : { group: named })
-  if (isOfGroup || options.stack !== undefined || project === undefined)
-    return { ...found, stack: options.stack || undefined }
+  if (!isOpen || project === undefined) return { ...found, stack: options.stack || undefined }
   const { stack, hasDeployFiles } = project
   const { secrets } = await context.client.call('GET /v1/secrets/:group', { params: { group: found.group } })
   const has = (name: string): boolean => secrets.some(secret => secret.name === name)
   if (names.some(name => has(storedSecretName(name, stack)))) return { ...found, stack }
   if (hasDeployFiles) return { ...found, stack: undefined }
+  const isKnown =
+    command === 'import' ||
+    secrets.some(({ name }) => splitSecretName(name).stack === stack) ||
+    (await readStack(context, stack, found.group)).apps.length > 0
+  if (!isKnown) {
+    printWarnings(context, [
+      `this is the group's secret; for the Compose project in this directory, add --stack ${stack}`,
+    ])
+    return { ...found, stack: undefined }
+  }
   const ofGroup = names.find(has)
   if (ofGroup === undefined) return { ...found, stack }
   throw new FleetError(

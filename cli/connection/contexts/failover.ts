@@ -96,6 +96,6 @@ function assertMember(address: string, fleet: string | null, expected: string | 
   const found = fleet === null ? 'no fleet' : `another fleet, ${short(fleet)}`
   throw new FleetError(
     'refused',
-    `the daemon at ${address} belongs to ${found}; if it has left for good, remove it with "fleetctl context rm-host"`,
+    `the daemon at ${address} belongs to ${found}; if it will not return, remove it with "fleetctl context rm-host"`,
   )
 }

@@ -1,6 +1,6 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, type LOG_ROUTES, type NodeId } from '../../../protocol/index.ts'
-import { appState, isOver } from '../../../rollout/index.ts'
+import { type Digest, FleetError, type LOG_ROUTES, type NodeId, PRE_DEPLOY } from '../../../protocol/index.ts'
+import { appState, isOver, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { LogHost } from '../../host/logs/index.ts'
 import { jobLogsOf } from '../../rollout/jobs/index.ts'
@@ -11,10 +11,13 @@ import { memberFinder } from './member-finder.ts'
 /** The time limit for reading the ledger. It is short, because logs must stay available when there is no quorum. */
 const LEDGER_TIMEOUT_MS = 1_000
 
+const newestImageOf = (value: LedgerValue | undefined, app: string): Digest | undefined =>
+  value && appState(value, app).history.at(-1)?.image
+
 export function logHandlers({
   cluster,
   host,
-  rollouts: { groups, plans },
+  rollouts: { groups, plans, appPeers },
 }: ServerDeps): Handlers<keyof typeof LOG_ROUTES> {
   const { list, find } = memberFinder(cluster)
   return {
@@ -50,16 +53,24 @@ export function logHandlers({
       )
       if (groups.known(group) === undefined && candidates().length > 0)
         await groups.read(group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)
+      const image = newestImageOf(groups.known(group), app)
+      const manifest =
+        image && (await appPeers.manifest(image, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => undefined))
+      // The output of a one-shot app is that of its pre-deploy command, which must not be shown twice.
+      const isOneShot = query.job === undefined && Boolean(manifest?.release?.run.oneShot)
       const hosts = (): LogHost[] => {
         const value = groups.known(group)
         const jobs = value === undefined ? [] : jobLogsOf(appState(value, app))
         const running = withApp()
         return candidates()
           .sort((a, b) => (a.name < b.name ? -1 : 1))
-          .flatMap((member): LogHost[] => [
-            ...(running.has(member.id) || stoppedOn.has(member.id) ? [member] : []),
-            ...jobs.filter(({ node }) => node === member.id).map(({ job }) => ({ ...member, job })),
-          ])
+          .flatMap((member): LogHost[] => {
+            const hasApp = running.has(member.id) || stoppedOn.has(member.id)
+            const own = jobs.filter(
+              ({ node, job }) => node === member.id && !(hasApp && isOneShot && job === PRE_DEPLOY),
+            )
+            return [...(hasApp ? [member] : []), ...own.map(({ job }) => ({ ...member, job }))]
+          })
           .filter(({ job }) => job === (query.job ?? job))
       }
       if (query.job !== undefined && query.follow !== 'true' && hosts().length === 0)

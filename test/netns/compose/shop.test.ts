@@ -124,7 +124,9 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     for (const { target } of await appsOf('shop'))
       expect(JSON.stringify(await getJson(a.daemon, `/v1/manifests/${target!.digest}`))).not.toContain('horse')
     expect(await type(`cd ${first}; fleetctl deploy`)).toContain('nothing to do')
-    expect(await type('fleetctl logs shop')).toMatch(/^migrate a .*\| migrated\n(.*\n)*worker a +\| working$/m)
+    const logs = await type('fleetctl logs shop')
+    expect(logs).toMatch(/^migrate a +\| migrated\n(.*\n)*worker a +\| working$/m)
+    expect(logs.match(/\| migrated$/gm)).toHaveLength(1)
   })
 
   test('gives the same answers on three hosts, beside a first copy that it does not touch', async () => {

@@ -58,7 +58,7 @@ describe("a stack's secrets", () => {
     expect(await refusalOf(operator('secret', 'rm', 'big/S252'))).toContain('used by the current release of big-web')
   })
 
-  test("in the directory of a Compose file, a secret is the project's", async () => {
+  test("in the directory of a Compose file, a secret is the project's once the fleet knows its stack", async () => {
     const cwd = writeFiles(join(box.dir, 'blog'), { 'compose.yaml': 'services: { web: { image: "x:${TAG:?}" } }' })
     const set = (...args: string[]): Promise<CtlResult> =>
       new Promise(done => {
@@ -67,6 +67,12 @@ describe("a stack's secrets", () => {
           done({ code: Number(error?.code ?? 0), stdout, stderr }),
         ).stdin!.end('some-value')
       })
+    for (const name of ['SHARED', 'AS_BEFORE'])
+      expect(await set(name)).toMatchObject({
+        stdout: expect.stringContaining(`set secret ${name} in group`),
+        stderr: expect.stringContaining('add --stack blog'),
+      })
+    await outputOf(set('blog/FIRST'))
     expect(await outputOf(set('TOKEN'))).toContain('set secret blog/TOKEN')
     expect(await refusalOf(set('SHARED'))).toContain('add --stack blog')
     expect(await outputOf(set('SHARED', '--no-stack'))).toContain('set secret SHARED')

@@ -10,7 +10,7 @@ const MAX_ENTRIES = 1_000
 export const MADE_BY_MKFS = 'lost+found'
 /**
  * The fraction of a second in the modification time of each file that fleetd writes from a release. Any write to the
- * file changes it, so untouched files are told from data with no list of them. A double holds this value exactly.
+ * file changes it, so no list is needed to distinguish untouched files from data. A double holds this value exactly.
  */
 const PROJECT_FILE_MS = 15.625
 /** A project file allows the search this many more directories. */

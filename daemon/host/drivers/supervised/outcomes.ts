@@ -25,7 +25,7 @@ type Entry = z.infer<typeof entrySchema>
 
 export const COMPLETED: Outcome = { state: 'completed', reason: 'the program has completed' }
 
-/** Remembers the releases whose programs have ended for good, through restarts of the daemon and of the host. */
+/** Remembers the releases whose programs have ended and stay stopped, through restarts of the daemon and of the host. */
 export class Outcomes {
   private readonly inTurn = createSerialQueue()
   private entries: readonly Entry[] = []
