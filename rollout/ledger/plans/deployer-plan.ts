@@ -1,4 +1,4 @@
-import type { Deployer, NodeId, Plan } from '../../../protocol/index.ts'
+import type { NodeId, Plan } from '../../../protocol/index.ts'
 import { appState } from '../state/read.ts'
 import type { LedgerValue, PlanLookup } from '../state/value.ts'
 
@@ -20,12 +20,6 @@ export function overDeployerLimits({ coordination, deadline, minHealthy, soak, a
   if (Math.max(deadline, minHealthy) > MAX_DEADLINE_MS) return 'set a deadline or minHealthy of more than 1h'
   return Math.max(soak, analysis) > MAX_SOAK_MS ? 'set a soak or analysis of more than 24h' : undefined
 }
-
-/** A stack has one deploy at a time, so a key for `shop-eu` could block `shop` by giving its deploy that name. */
-export const foreignStack = ({ stack }: Plan, grants: readonly Deployer[]): string | undefined =>
-  stack === undefined || grants.some(({ ofStack }) => ofStack === undefined || ofStack.stack === stack.name)
-    ? undefined
-    : `deploy stack ${stack.name}`
 
 /**
  * Checks a deployer's plan for a generation, host or earlier image that fleetd would not have put in it, and describes

@@ -6,13 +6,12 @@ import {
   type NodeId,
   type Plan,
   type Policy,
-  planGrants,
   type Statement,
 } from '../../../protocol/index.ts'
 import { isOver } from '../rules/stages.ts'
 import { phaseOfPlan } from '../state/read.ts'
 import type { LedgerValue, PlanLookup } from '../state/value.ts'
-import { foreignStack, overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
+import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a correctly signed plan may not start. */
 export interface PlanRejection {
@@ -82,7 +81,6 @@ function overGrant(
   const ids = members.map(({ id }) => id)
   const what =
     overDeployerLimits(plan.body) ??
-    foreignStack(plan.body, planGrants(policy, plan)) ??
     (isCurrent === true && value !== undefined ? unlikeDraft(plan.body, value, ids, plans) : undefined)
   if (what === undefined) return undefined
   return {

@@ -61,7 +61,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     writeFileSync(join(directory, file), text.replace(from, to))
   }
 
-  /** Like a host from `host add`, each lets releases have power over it, so that only the key's limits refuse that. */
+  /** Each host lets releases have power over it, so that only a deployer key's limits refuse that. */
   function admit(machine: Machine) {
     const config = join(site.box.dir, `${machine.name}-consent.yaml`)
     writeFileSync(config, 'releaseUsers: [root]\n')

@@ -13,6 +13,8 @@ import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 /** The subdirectory of FLEET_DATA, or of a stack's directory, that holds named volumes. */
 export const VOLUMES = 'volumes'
 
+const TIME_ZONE_FILES = ['/etc/localtime', '/etc/timezone']
+
 export interface SharedVolume {
   readonly stack: string
   readonly name: string
@@ -62,7 +64,7 @@ export function planMounts(
     ),
   ]
   const targets = new Set<string>()
-  for (const { kind, source, target } of mounts) {
+  for (const { kind, source, target, options } of mounts) {
     if (target.includes(':')) throw new FleetError('refused', `cannot mount ${target}; use a path without a colon`)
     if (targets.has(target))
       throw new FleetError(
@@ -70,7 +72,8 @@ export function planMounts(
         `${target} is mounted twice in the container; list it only once in "volumes", "files", "tmpfs" and "writable"`,
       )
     targets.add(target)
-    if (kind === 'host' && fromRelease && releaseUsers?.includes('root') !== true)
+    const isHarmless = TIME_ZONE_FILES.includes(source) && options.includes('ro')
+    if (kind === 'host' && !isHarmless && fromRelease && releaseUsers?.includes('root') !== true)
       throw new FleetError(
         'refused',
         `this host does not let releases mount the host path ${source}; ` +

@@ -132,6 +132,10 @@ const CASES = {
     refuses: { query: { level: 'loud' as 'info' }, code: 'bad-input' },
   },
   'GET /v1/policy': { works: {}, refuses: { before: unclaim, code: 'unclaimed' } },
+  'GET /v1/policy/stacks/:stack': {
+    works: { params: { stack: 'shop' } },
+    refuses: { params: { stack: 'shop' }, before: unclaim, code: 'unclaimed' },
+  },
   'POST /v1/policy': {
     works: { body: { statement: chain[0]! } },
     refuses: { body: { statement: '***' }, code: 'bad-input' },

@@ -92,5 +92,5 @@ test("a key for one stack may not give its deploy another stack's name", () => {
     const stack = { name, first: 1, plans: 1, after: { healthy: [], started: [] } }
     return validatePlan(plan({ layer: 'shop-eu-web', stack }), { now: NOW, policy: withKey, members, value: undefined })
   })
-  expect(verdicts).toMatchObject([undefined, { refused: 'not-granted' }])
+  expect(verdicts).toMatchObject([undefined, { refused: 'unsigned' }])
 })

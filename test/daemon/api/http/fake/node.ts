@@ -74,6 +74,7 @@ export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
       return { tags }
     },
     'GET /v1/policy': () => policyView(demand()),
+    'GET /v1/policy/stacks/:stack': () => demand() && { apps: [] },
     async 'POST /v1/policy'({ body: { statement } }) {
       fake.authority = withPolicy(demand(), statement)
       return policyView(fake.authority)
