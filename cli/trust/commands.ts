@@ -1,7 +1,6 @@
 import { cursor, duration, oneOf, pair, positive, reason, repeatable } from '../input/values.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
 import { auditExport, auditList, auditVerify, why } from './audit/log.ts'
-import { policyShow } from './policy/show.ts'
 
 const SIGN: Flag = {
   flags: '--sign <file>',
@@ -24,7 +23,7 @@ export const POLICY: Group = {
         { flags: '--yaml', help: 'print the policy as YAML, which you can edit and pass to "fleetctl policy apply"' },
       ],
       example: 'fleetctl policy show --yaml > policy.yaml',
-      load: async () => policyShow,
+      load: async () => (await import('./index.ts')).policyShow,
     },
     {
       usage: 'edit',

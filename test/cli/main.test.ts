@@ -104,6 +104,5 @@ test('loads signing and validation modules lazily', async () => {
     'cli/rollouts/status.ts',
     'cli/trust/audit/log.ts',
     'cli/trust/keys/source.ts',
-    'cli/trust/policy/show.ts',
   ])
 })

@@ -1,9 +1,8 @@
-import { allGrants, describeGrant } from '../../../protocol/authority/grants.ts'
-import type { Deployer } from '../../../protocol/index.ts'
+import { allGrants, type Deployer, describeGrant, secretTitle } from '../../../protocol/index.ts'
 import { formatDuration } from '../../../protocol/input/duration.ts'
-import { secretTitle } from '../../../protocol/statements/secret.ts'
 import type { Context } from '../../context.ts'
 import { fields } from '../../output/table.ts'
+import { policyDigest } from './digest.ts'
 
 /** Formats one of a policy's deployer entries as a single line. */
 export const grantText = (grant: Deployer): string => {
@@ -24,7 +23,6 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
   if (yaml === true) return (await import('./file.ts')).policyShowYaml(context)
   const view = await context.client.call('GET /v1/policy')
   const { policy, fleet } = view
-  const { policyDigest } = await import('./digest.ts')
   context.show(view, () =>
     fields(context, [
       ['fleet', fleet],

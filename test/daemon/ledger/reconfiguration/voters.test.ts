@@ -17,7 +17,8 @@ const NOW = 100_000
 
 function electorate(statuses: readonly Status[], { since = 0, startedAt = 0, fenced = [] as NodeId[] } = {}) {
   const all = statuses.map(
-    (status, at) => ({ id: NODES[at], status, since, group: 'web', zone: 'z', class: 'server' }) as MemberSnapshot,
+    (status, at) =>
+      ({ id: NODES[at], status, since, group: 'web', zone: 'z', class: 'server', layers: [] }) as MemberSnapshot,
   )
   const directory = { all: () => all, find: (node: NodeId) => all.find(({ id }) => id === node), isSpare: () => false }
   const times = { startedAt: millis(startedAt), replaceAfterMs: 1, now: () => millis(NOW) }

@@ -31,7 +31,7 @@ async function host() {
       network: { self, acceptChannels: vi.fn() },
       layers: { drivers: new Map([['shop', driver]]) },
       consents: { current: () => null },
-      manifestOf: () => ({ name: 'shop', release: { layer: 'shop', secrets: {} } }),
+      manifestOf: () => ({ name: 'shop', release: { layer: 'shop', run: {}, secrets: {} } }),
       isolation: { assertMayEnter: vi.fn() },
       redact: String,
     } as never,
