@@ -43,7 +43,7 @@ export interface Volume {
   readonly options: readonly string[]
 }
 
-const VOLUME_OPTIONS = ['ro', 'rw', 'z', 'Z', 'nocopy', 'cached', 'delegated', 'consistent']
+const VOLUME_OPTIONS = ['ro', 'rw', 'z', 'Z', 'nocopy', 'create', 'cached', 'delegated', 'consistent']
 
 export function splitVolume(volume: string): Volume {
   const [first = '', second, ...rest] = volume.split(':')

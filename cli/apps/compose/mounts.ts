@@ -19,6 +19,9 @@ export interface Mount {
   readonly options: readonly string[]
 }
 
+/** The paths of a host that would be of no use as a new directory: devices, sockets and the time zone. */
+const NEVER_CREATED = /^\/(dev|proc|sys|run|var\/run)(\/|$)|^\/etc\/(localtime|timezone)$|\.sock$/
+
 /** What the name of an anonymous volume begins with. */
 export const ANONYMOUS = 'anonymous'
 const MAX_PATH_CHARACTERS = 1024
@@ -67,6 +70,8 @@ interface Written {
   readonly target: string
   readonly options: readonly string[]
   readonly subpath?: string | undefined
+  /** Whether Compose creates the source of a bind mount if it is missing. */
+  readonly createsSource: boolean
 }
 
 function shortForm(field: Field): Written {
@@ -76,16 +81,22 @@ function shortForm(field: Field): Written {
   const parts = text.split(':')
   if (parts.length > 3 || parts.includes('')) throw field.mistake('expected [SOURCE:]TARGET[:OPTIONS]')
   const [source = '', target = '', options = ''] = parts.length === 1 ? ['', text] : parts
-  return { type: /^[./~]/.test(source) ? 'bind' : 'volume', source, target, options: options.split(',') }
+  return {
+    type: /^[./~]/.test(source) ? 'bind' : 'volume',
+    source,
+    target,
+    options: options.split(','),
+    createsSource: true,
+  }
 }
 
 function longForm(field: Field): Written {
   const [type = 'volume', source = '', target] = ['type', 'source', 'target'].map(key => field.get(key)?.text())
   if (!target) throw field.mistake('expected a target')
   const [bind, volume, tmpfs] = ['bind', 'volume', 'tmpfs'].map(key => field.get(key))
-  // The first is for Docker Desktop. A path that is missing always starts as an empty directory.
+  // This is for Docker Desktop.
   field.ignore('consistency')
-  bind?.ignore('create_host_path')
+  const createsSource = bind !== undefined && (bind.get('create_host_path')?.boolean() ?? true)
   volume?.ignore('labels')
   const [size, mode] = [tmpfs?.get('size'), tmpfs?.get('mode')]
   const options = [
@@ -96,7 +107,7 @@ function longForm(field: Field): Written {
     size && sizeOf(size) && `size=${sizeOf(size)}`,
     mode && `mode=${modeOf(mode)}`,
   ].filter(option => typeof option === 'string')
-  return { type, source, target, options, subpath: volume?.get('subpath')?.text() }
+  return { type, source, target, options, createsSource, subpath: volume?.get('subpath')?.text() }
 }
 
 function mountOf(project: Project, service: Service, field: Field): Mount {
@@ -107,8 +118,11 @@ function mountOf(project: Project, service: Service, field: Field): Mount {
   const options = written.options.filter(option => KEPT_OPTIONS.includes(option))
   if (written.options.some(option => PROPAGATION.test(option)))
     field.warn('mounts that are made below this path after the container starts are not propagated')
-  if (type === 'bind')
-    return { field, target, options, ...bindOf(project, field.isText ? field : (field.get('source') ?? field), source) }
+  if (type === 'bind') {
+    const bind = bindOf(project, field.isText ? field : (field.get('source') ?? field), source)
+    const isCreated = bind.kind === 'host' && written.createsSource && !NEVER_CREATED.test(bind.source)
+    return { field, target, options: isCreated ? [...options, 'create'] : options, ...bind }
+  }
   if (type !== 'volume') throw field.refusal(`a mount of type ${type} is not supported; use a volume or a bind mount`)
   // Compose keeps an anonymous volume when it replaces the container, so it needs a name here.
   if (source === '')

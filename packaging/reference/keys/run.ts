@@ -117,7 +117,7 @@ export const CONTAINER: Notes = {
     keys: {
       type: 'With `bind`, a `source` such as `db` means `./db`.',
       source: {
-        text: "The name `db` is `FLEET_DATA/volumes/db` on the host, `db/main` is a directory in it, and `./db` is `FLEET_DATA/db`. An absolute path must exist, and a release needs `root` in the host's `releaseUsers` to mount it.",
+        text: "The name `db` is `FLEET_DATA/volumes/db` on the host, `db/main` is a directory in it, and `./db` is `FLEET_DATA/db`. An absolute path must exist, unless the short form has the option `create`, and a release needs `root` in the host's `releaseUsers` to mount it.",
         default: 'a volume that is deleted with the container',
       },
       target: 'The absolute path in the container.',

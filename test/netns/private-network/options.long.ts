@@ -223,6 +223,14 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
       expect(await inside(`${engine}-gateway`, 'busybox ip -o address | busybox grep -vc " lo "; true')).toBe('0')
     })
 
+    test('a missing path of the host is created for root, but only with the option create', async () => {
+      const path = join(site.box.dir, `missing-${engine}`, 'media')
+      expect((await deploy('paths', { volumes: [`${path}:/media`] })).stderr).toContain('does not exist on this host')
+      expectExit(await deploy('paths', { volumes: [`${path}:/media:ro,create`], user: 'app' }), 0)
+      expect(machines[engine]!.sh(`stat -c %u:%a ${path}`).trim()).toBe('0:755')
+      expect(await inside(`${engine}-paths`, 'busybox stat -c %F /media')).toBe('directory')
+    })
+
     test('a host that consents gives devices, capabilities and its namespaces', async () => {
       const run = { devices: ['/dev/zero:/dev/extra:r'], capAdd: ['NET_RAW'], uts: 'host', ipc: 'host', cgroup: 'host' }
       expectExit(await deploy('power', run), 0)

@@ -16,6 +16,7 @@ import { assertVariableName, containerEnvironment } from './environment.ts'
 import { findEngine, probeEngine } from './find-engine.ts'
 import { programArguments, settingFlags } from './flags.ts'
 import { imageChecks } from './healthcheck.ts'
+import { createHostPaths } from './host-paths.ts'
 import { assertSupported } from './host-support.ts'
 import { assertNoDataHidden, imageMounts } from './image-volumes.ts'
 import { EngineImages, type LoadedImage } from './images.ts'
@@ -159,6 +160,7 @@ export class ContainerRuntime implements Runtime {
     await writeIfChanged(join(this.directory, 'engine'), image.engine.name)
     if (colour === 'blue') await this.anonymous.save(image.engine, instance.run.stopTimeout)
     await assertNoDataHidden(mounts, this.data.path)
+    await createHostPaths(image, mounts, `${this.main[colour].name}-paths`)
     await this.claimVolumes(instance)
     const network = await this.join(image.engine, instance, true)
     const { tty, stdinOpen } = instance.run
@@ -178,6 +180,7 @@ export class ContainerRuntime implements Runtime {
     return {
       invocation: async (instance, { hasInput, hasTerminal }) => {
         const image = await this.loaded(instance)
+        await createHostPaths(image, this.plan(instance).mounts, `${container.name}-paths`)
         await this.claimVolumes(instance)
         const flags = [
           ...(hasInput ? ['--interactive'] : []),

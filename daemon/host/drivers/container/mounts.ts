@@ -33,6 +33,8 @@ export interface Mount {
   readonly options: readonly string[]
   /** Whether a new named volume gets the image's files. */
   readonly isFilled?: boolean
+  /** Whether a path of the host is created if it is missing. */
+  readonly isCreated?: boolean
   readonly shared?: SharedVolume
   /** The entry of `run.files` that provides the content. */
   readonly file?: settings.MountedFile
@@ -98,7 +100,7 @@ function mountOf(volume: string, data: string): Mount {
   const path = source.startsWith('/') ? clean(source) : posix.join(data, source.startsWith('.') ? '' : VOLUMES, source)
   return `${path}/`.startsWith(`${data}/`)
     ? { ...mount, kind: 'data', source: clean(path).slice(data.length) }
-    : { ...mount, kind: 'host', source: path }
+    : { ...mount, kind: 'host', source: path, isCreated: rest.options.includes('create') }
 }
 
 function fileMountOf(file: settings.MountedFile): Mount {
@@ -121,10 +123,13 @@ interface MountPlaces {
 export async function checkSources(mounts: readonly Mount[], data: string): Promise<void> {
   for (const mount of mounts) {
     const { kind, source, shared } = mount
-    if (kind === 'host' && settings.variablesIn(source).length === 0)
+    if (kind === 'host' && mount.isCreated !== true && settings.variablesIn(source).length === 0)
       await lstat(source).catch((error: NodeJS.ErrnoException) => {
         if (error.code === 'ENOENT')
-          throw new FleetError('refused', `cannot mount ${source}: the path does not exist on this host; create it`)
+          throw new FleetError(
+            'refused',
+            `cannot mount ${source}: the path does not exist on this host; ${source.endsWith('.sock') ? 'install the program that listens there' : 'create it'}`,
+          )
       })
     for (const path of kind === 'data' ? stepsTo(shared?.data.path ?? data, source) : [])
       if ((await lstat(path).catch(() => undefined))?.isSymbolicLink())

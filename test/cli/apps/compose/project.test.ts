@@ -50,7 +50,7 @@ test('the override file merges mappings, joins lists, and replaces commands and 
     command: ['c'],
     env: { A: '1', B: '2' },
     ports: ['80:80', '81:81'],
-    volumes: ['/two:/data', '/logs:/logs'],
+    volumes: ['/two:/data:create', '/logs:/logs:create'],
     checks: [{ exec: ['new'], interval: '3s' }],
   })
 })

@@ -111,3 +111,19 @@ secrets: { db-pw: { file: pw }, env: { environment: PIN_CODE }, outer: { externa
   ])
   expect(values).toEqual({ HOST: 'db', FILE__db_pw: 'hunter2\n', PIN_CODE: '1' })
 })
+
+test('a missing path of the host is created where Compose would, unless it is a socket or a device', async () => {
+  const long = (source: string, more = '') => `{ type: bind, source: ${source}, target: ${source}${more} }`
+  const mounts = [
+    ...['/srv/a:/a', '/srv/b:/b:ro', '/var/run/docker.sock:/s', '/dev/bus:/bus'].map(each => `"${each}"`),
+    ...[
+      long('/c'),
+      long('/d', ', bind: { create_host_path: true }'),
+      long('/e', ', bind: { create_host_path: false }'),
+    ],
+  ]
+  expect((await runOf(web(`volumes: [${mounts}]`))).volumes).toEqual([
+    ...['/srv/a:/a:create', '/srv/b:/b:ro,create', '/var/run/docker.sock:/s', '/dev/bus:/bus'],
+    ...['/c:/c', '/d:/d:create', '/e:/e'],
+  ])
+})
