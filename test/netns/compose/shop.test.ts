@@ -207,7 +207,9 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
       'network_mode: host',
     ])
       expect(await attempt(setting, 5)).toMatch(/a deployer key may not/)
-    expect(await type(`cd ${second}; fleetctl deploy --project-name shop`, { key, code: 5 })).toMatch(/may not/)
+    expect(await type(`cd ${second}; fleetctl deploy --project-name shop`, { key, code: 5 })).toContain(
+      'may only deploy stack other to web',
+    )
 
     await attempt('environment: { STEP: "2" }', 0)
     expect(await reportOf(await hostOf('other-nginx'))).toContain('migrations: 2')
