@@ -20,7 +20,11 @@ function hostsFor(query: object) {
   const handlers = logHandlers({
     cluster: { trust: { demand() {} }, members: () => ({ members: () => members }) },
     host: { logs: { search: async () => [], stream: ({ hosts }) => hosts().map(({ name }) => name) } },
-    rollouts: { groups: { known: () => value }, plans: { get: knownPlans } },
+    rollouts: {
+      groups: { known: () => value },
+      plans: { get: knownPlans },
+      appPeers: { manifest: async () => undefined },
+    },
   } as never)
   const request = { params: { group: 'web', app: 'app' }, query }
   return handlers['GET /v1/logs/:group/:app'](request as never, () => {}, new AbortController().signal)
