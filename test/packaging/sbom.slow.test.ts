@@ -39,7 +39,7 @@ test('the SBOM omits tools, and the dependencies that the build leaves out', () 
 test('the dependencies in the SBOM name only its components', () => {
   const known = [document.metadata.component, ...document.components].map(component => component['bom-ref'])
   const used = document.dependencies.flatMap(({ ref, dependsOn }) => [ref, ...dependsOn])
-  expect(new Set(used)).toEqual(new Set(known.filter(ref => ref !== 'node@22.12.0')))
+  expect(new Set(used)).toEqual(new Set(known))
 })
 
 test('the licence check treats every bundled library as shipped', () => {
@@ -47,5 +47,5 @@ test('the licence check treats every bundled library as shipped', () => {
     .filter(({ dev }) => !dev)
     .map(({ path, version }) => `${path.replace(/^.*node_modules\//, '')}@${version}`)
   const others = document.components.map(component => component['bom-ref']).filter(ref => !shipped.includes(ref))
-  expect(others).toEqual(['node@22.12.0'])
+  expect(others).toEqual([])
 })
