@@ -15,6 +15,11 @@ const PATIENCE_MS = { known: 500, unknown: 4_000 }
  */
 const BUSY_MS = 1_000
 const BUSY_PATIENCE_MS = 40
+/**
+ * How long a request for a cached name may take. It outlasts the queries that wait for it, or a busy daemon's answers
+ * would all be dropped, and a proxy would keep getting instances that have stopped.
+ */
+const REFRESH_TIMEOUT_MS = 10_000
 const RETRY_MS = 100
 const MAX_RESPONSES = 2_000
 const MAX_CONNECTIONS = 4
@@ -26,6 +31,7 @@ export type AskDaemon = (query: Query, signal: AbortSignal) => Promise<DnsRespon
 /** Answers queries for names under `fleet.`. While the daemon is down, serves stale cached responses (RFC 8767). */
 export class FleetNames {
   private readonly responses = new Map<string, { readonly at: number; readonly response: Buffer }>()
+  private readonly refreshing = new Map<string, Promise<unknown>>()
 
   constructor(private readonly ask: AskDaemon) {}
 
@@ -34,14 +40,15 @@ export class FleetNames {
     if (query.packet.byteLength > MAX_QUERY_BYTES) return failure(query, RCODE.refused)
     const key = cacheKeyOf(query)
     const last = this.responses.get(key)
-    const age = performance.now() - (last?.at ?? Number.NEGATIVE_INFINITY)
-    if (age < FRESH_MS) return addressedTo(query, last!.response)
-    const asked = (last === undefined ? this.first(query) : this.refresh(query)).then(
-      each => each && this.keep(key, each),
-    )
-    const answer = await (age < BUSY_MS ? Promise.race([asked, sleep(BUSY_PATIENCE_MS)]) : asked)
-    const response = answer ?? (last && this.keep(key, (this.responses.get(key) ?? last).response))
-    return response === undefined ? failure(query, RCODE.failed) : addressedTo(query, response)
+    if (last === undefined) {
+      const response = await this.first(query)
+      return response === undefined ? failure(query, RCODE.failed) : addressedTo(query, this.keep(key, response))
+    }
+    const age = performance.now() - last.at
+    if (age < FRESH_MS) return addressedTo(query, last.response)
+    const patience = sleep(age < BUSY_MS ? BUSY_PATIENCE_MS : PATIENCE_MS.known)
+    const answer = await Promise.race([this.refreshOnce(key, query), patience])
+    return addressedTo(query, answer ?? this.keep(key, (this.responses.get(key) ?? last).response))
   }
 
   private keep(key: string, response: Buffer): Buffer {
@@ -59,12 +66,21 @@ export class FleetNames {
     return undefined
   }
 
+  /** Like `refresh`, but only waits if the name is being refreshed already, so that requests cannot pile up. */
+  private refreshOnce(key: string, query: Query): Promise<Buffer | undefined> {
+    const earlier = this.refreshing.get(key)
+    if (earlier !== undefined) return earlier.then(() => undefined)
+    const refreshed = this.refresh(key, query).finally(() => this.refreshing.delete(key))
+    this.refreshing.set(key, refreshed)
+    return refreshed
+  }
+
   /** Returns undefined if the cached response is the better one. */
-  private async refresh(query: Query): Promise<Buffer | undefined> {
-    const result = await this.ask(query, AbortSignal.timeout(PATIENCE_MS.known)).catch(() => undefined)
+  private async refresh(key: string, query: Query): Promise<Buffer | undefined> {
+    const result = await this.ask(query, AbortSignal.timeout(REFRESH_TIMEOUT_MS)).catch(() => undefined)
     if (result === undefined) return undefined
     const response = bytesOf(result)
-    return result.starting && !hasAnswers(response) ? undefined : response
+    return result.starting && !hasAnswers(response) ? undefined : this.keep(key, response)
   }
 }
 

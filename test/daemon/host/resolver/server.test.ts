@@ -2,6 +2,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { buffer } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { decode, encode } from 'dns-packet'
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -134,6 +135,21 @@ test('a name in steady use does not wait for a slow daemon, whose late answer se
   release()
   await expect.poll(lookUp, SOON).toEqual(['192.0.2.2'])
   expect(asked).toBe(2)
+})
+
+test('a daemon that is slower than any query waits gets one request for a name, and its answer is used', async () => {
+  let [address, asked, delayMs] = ['192.0.2.1', 0, 0]
+  const names = new FleetNames(async (query, signal) => {
+    asked += 1
+    await sleep(delayMs, undefined, { signal })
+    return { response: responseTo(query, address).toString('base64url'), starting: false }
+  })
+  const lookUp = async () => read(await names.answer(parseQuery(queryFor('db.service.fleet'), 'udp')!)).data
+  await lookUp()
+  ;[address, delayMs] = ['192.0.2.2', 700]
+  await expect.poll(lookUp, SOON).toEqual(['192.0.2.2'])
+  // A late poll may have begun the next request.
+  expect(asked).toBeLessThanOrEqual(3)
 })
 
 test("the DNS cache ignores a query's letter case and EDNS cookie, and does not store FORMERR replies", async () => {
