@@ -7,6 +7,7 @@ import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { busyboxImage, hostProgram, STATIC_BUSYBOX, tarOf } from '../support/containers.ts'
 import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { FULL } from '../support/full.ts'
 import { lacks } from '../support/needs.ts'
 import {
   CONTAINERS_CONF,
@@ -174,27 +175,31 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
       expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
   })
 
-  test.for(['container', 'program'])('a domain is served by an ingress that is a %s', async kind => {
-    const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
-    put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)
-    const run = {
-      command: './busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:3000',
-      network: 'private',
-      services: { site: { port: 3000, drain: '10ms' } },
-      checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:3000', interval: '1s' }],
-      domains: ['site.internal'],
-    }
-    const file = { name: 'site', source: '.', placement: { hosts: ['beta'] }, run, rollout: { minHealthy: '200ms' } }
-    put(alpha, 'root/site/deploy.yaml', stringify(file))
-    await alpha.shell('cp busybox site; echo welcome >site/index.html')
-    const caddy = kind === 'program' ? './caddy' : 'oci-archive:/root/caddy'
-    expect(await alpha.shell(`fleetctl deploy site --caddy ${caddy}`)).toMatch(/^https:\/\/site\.internal$/m)
-    for (const host of [alpha, beta]) {
-      const curl = 'curl -sk --noproxy * --max-time 9 --connect-to ::127.0.0.1: https://site.internal/'.split(' ')
-      expect(String(execFileSync('nsenter', ['-t', host.pid(), '-n', ...curl]))).toBe('welcome\n')
-    }
-    await alpha.shell('fleetctl undeploy site; fleetctl undeploy ingress')
-  })
+  // compose-guide.long.ts also has an ingress that is a container.
+  test.for(FULL ? ['container', 'program'] : ['program'])(
+    'a domain is served by an ingress that is a %s',
+    async kind => {
+      const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
+      put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)
+      const run = {
+        command: './busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:3000',
+        network: 'private',
+        services: { site: { port: 3000, drain: '10ms' } },
+        checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:3000', interval: '1s' }],
+        domains: ['site.internal'],
+      }
+      const file = { name: 'site', source: '.', placement: { hosts: ['beta'] }, run, rollout: { minHealthy: '200ms' } }
+      put(alpha, 'root/site/deploy.yaml', stringify(file))
+      await alpha.shell('cp busybox site; echo welcome >site/index.html')
+      const caddy = kind === 'program' ? './caddy' : 'oci-archive:/root/caddy'
+      expect(await alpha.shell(`fleetctl deploy site --caddy ${caddy}`)).toMatch(/^https:\/\/site\.internal$/m)
+      for (const host of [alpha, beta]) {
+        const curl = 'curl -sk --noproxy * --max-time 9 --connect-to ::127.0.0.1: https://site.internal/'.split(' ')
+        expect(String(execFileSync('nsenter', ['-t', host.pid(), '-n', ...curl]))).toBe('welcome\n')
+      }
+      await alpha.shell('fleetctl undeploy site; fleetctl undeploy ingress')
+    },
+  )
 
   test('the daemon can change no other kernel settings, and apps can use none of what it has gained', () => {
     const writable = ['net/ipv4/conf/lo/route_localnet', 'net/ipv4/ip_forward', 'net/ipv6/conf/lo/mtu', 'kernel/panic']

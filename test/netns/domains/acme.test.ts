@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
 import { deploy, expectExit, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
+import { FULL } from '../../support/full.ts'
 import { spawnWithin } from '../../support/isolated-host.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
@@ -10,9 +11,10 @@ import { type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts
 import { allSeeAlive } from '../support.ts'
 import { authorityOn, CADDY, curl, SERVER, serialAt } from './support.ts'
 
+const HOSTS = FULL ? 6 : 4
 const ORDER = 'Added order'
 
-describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('six ingress hosts', { timeout: 240_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('many ingress hosts', { timeout: 240_000 }, () => {
   let site: Site
   let hosts: Machine[] = []
   let outside: Machine
@@ -43,7 +45,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('six ingress
 
   beforeAll(async () => {
     site = await Site.create()
-    for (let count = 0; count < 6; count++) hosts.push(await site.plug(`h${count}`, 'program'))
+    for (let count = 0; count < HOSTS; count++) hosts.push(await site.plug(`h${count}`, 'program'))
     await site.join(hosts[0]!)
     await Promise.all(hosts.slice(1).map(host => site.join(host)))
     await allSeeAlive(hosts.map(({ daemon }) => daemon))
@@ -59,7 +61,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('six ingress
   }, 120_000)
 
   test('make one order for a name, also when one of them is replaced twice', async () => {
-    pointAt(hosts[3]!, 'shop.example.com')
+    pointAt(hosts[2]!, 'shop.example.com')
     const result = await deployApp('shop', 'shop.example.com')
     expectExit(result, 0)
     expect(result.stdout).toMatch(/^https:\/\/shop\.example\.com$/m)
@@ -90,7 +92,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('six ingress
     const handshake = 'GET / HTTP/1.1\r\nHost: shop.example.com\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n'
     expect(await reply(handshake)).toContain('101 Switching Protocols')
 
-    pointAt(hosts[2]!, 'blog.example.com')
+    pointAt(hosts[3]!, 'blog.example.com')
     const added = await deployApp('blog', 'blog.example.com', 'shop.example.com/blog')
     expect(added.stdout, added.stderr).toContain('https://blog.example.com\nhttps://shop.example.com/blog\n')
     expect(await everyAnswer('https://blog.example.com/')).toEqual(['blog /'])
@@ -116,7 +118,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('six ingress
     // Go reads /etc/hosts at most every five seconds, and so does pebble.
     await expect
       .poll(
-        async () => (await ctl('restart', 'wiki')) && curl(outside, hosts[4]!, 'https://wiki.example.com/', trust),
+        async () => (await ctl('restart', 'wiki')) && curl(outside, hosts.at(-1)!, 'https://wiki.example.com/', trust),
         SOON,
       )
       .toBe('wiki /')

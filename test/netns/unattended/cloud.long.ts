@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
 import { lasting, passed, statuses } from '../support.ts'
@@ -8,12 +9,12 @@ import { lanFleet, POLL, runPrinted, served } from './lan-fleet.ts'
 const SLOW = { rollout: { minHealthy: '5s' } }
 
 describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeout: 600_000 }, () => {
-  test('five hosts converge on the last of three releases while a host is replaced during each', async () => {
+  test('five hosts converge on the last of several releases while a host is replaced during each', async () => {
     const { live, add, release, reclaimAfter, terminate, firstOn, allServe, ledger } = await lanFleet(5)
     const random = seededRandom(1)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v0'))).toMatchObject({ code: 0 })
-    for (const version of ['v1', 'v2', 'v3']) {
+    for (const version of FULL ? ['v1', 'v2', 'v3'] : ['v2', 'v3']) {
       expect(await live[0].ctl(...release(version, SLOW), '--detach')).toMatchObject({ code: 0 })
       const holder = await firstOn(version)
       const victim = version === 'v2' ? random.pick(live.filter(each => each !== holder)) : holder

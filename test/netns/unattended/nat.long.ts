@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
@@ -40,7 +41,7 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
   }
 
   // With four hosts per site, a host could wrongly pick all three of its relays from its own site.
-  test.each([1, 4])(
+  test.each(FULL ? [1, 4] : [4])(
     'doctor finds no problem before or after the only public relay restarts (hosts per NAT site: %i)',
     async siteSize => {
       const { daemons } = await startFleet(1, siteSize)

@@ -1,8 +1,9 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import * as containers from '../../support/containers.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
@@ -112,16 +113,19 @@ describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
     await eventually('its images to go', async () => !(await run('podman', 'images')).includes('fleetd-archive'))
   })
 
-  test('upgrades and rolls back a container from a Docker registry', async () => {
+  test('deploys a container from a Docker registry', async () => {
     const registry = await startRegistry(box.dir)
-    try {
-      await deployUpgradeAndFail('pulled', async version => {
-        await push(version, `${registry.address}/team/shop:${version}`)
-        return `docker://${registry.address}/team/shop:${version}`
-      })
-    } finally {
-      registry.stop()
+    onTestFinished(() => void registry.stop())
+    const sourceOf = async (version: string) => {
+      await push(version, `${registry.address}/team/shop:${version}`)
+      return `docker://${registry.address}/team/shop:${version}`
     }
+    // Hosts upgrade and roll back in the same way for every source, so a short run leaves that to the test above.
+    if (FULL) return void (await deployUpgradeAndFail('pulled', sourceOf))
+    const port = await freePort()
+    const file = { name: 'pulled', source: await sourceOf('v1'), run: runOn(port) }
+    expectExit(await deploy(hosts[0], join(box.dir, 'apps'), file), 0)
+    expect(await answers(port)).toEqual(['v1', 'v1'])
   })
 
   test("deploys an image from the fleet's registry through fleet://", async () => {

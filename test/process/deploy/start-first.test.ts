@@ -1,4 +1,4 @@
-// One host serves 100 requests a second through Caddy while releases of BusyBox's httpd come and go. That server cuts
+// One host serves a steady load through Caddy while releases of BusyBox's httpd come and go. That server cuts
 // its connections when it stops, and Caddy holds no request here, so any moment without an instance is a failure.
 import { type ChildProcess, execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -16,6 +16,7 @@ import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit } from './fleet.ts'
 
 const URL = 'https://shop.example.com/'
+const REQUESTS_PER_SECOND = FULL ? 100 : 20
 const NEEDS = ['caddy', 'curl', 'socat', STATIC_BUSYBOX, ...ISOLATED_HOST_NEEDS, ...PODMAN_NEEDS, ...DOCKER_NEEDS]
 
 const SERVER = `
@@ -32,6 +33,8 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
   let resolver: ChildProcess
+  // A short run divides the tests that kill the daemon between the two engines.
+  const [isKilledInUpdate, isKilledInFailure] = [FULL || kind !== 'podman', FULL || kind !== 'docker']
 
   const get = (): string => {
     const [program, ...prefix] = host.within
@@ -66,7 +69,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
   }
 
   async function expectAnswers(versions: string[], work: () => Promise<unknown>): Promise<void> {
-    const { answers, slowestMs } = await underLoad(host.within, URL, 100, work)
+    const { answers, slowestMs } = await underLoad(host.within, URL, REQUESTS_PER_SECOND, work)
     console.log(`${kind}: ${JSON.stringify(answers)}; the slowest request took ${slowestMs} ms`)
     expect(Object.keys(answers).sort(), JSON.stringify(answers)).toEqual(versions)
     // Other tests compete for the cores in a short run.
@@ -111,7 +114,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
 
   test('no request fails during a slow release, a crashing one and one that answers 500', async () => {
     await expectAnswers(['v1', 'v2'], async () => {
-      expectExit(await release('v2', 10, '60s'), 0)
+      expectExit(await release('v2', FULL ? 10 : 3, '60s'), 0)
       const crashed = await release('crashes', 0, '60s')
       expectExit(crashed, 3)
       expect(crashed.stdout + crashed.stderr).toContain('cannot find module left-pad')
@@ -135,7 +138,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
     expect(events().slice(before)).toEqual(['v2 drained', 'v2 stopped', 'v1 drained', 'v1 stopped'])
   })
 
-  test('no request fails if the daemon is killed at each step of an update', async () => {
+  test.runIf(isKilledInUpdate)('no request fails if the daemon is killed at each step of an update', async () => {
     const before = events().length
     daemon = await daemon.restart()
     await expectAnswers(['v1', 'v3'], async () => {
@@ -152,7 +155,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
     ).toEqual(['v1 stopped'])
   })
 
-  test('no request fails if the daemon is killed while it gives a release up', async () => {
+  test.runIf(isKilledInFailure)('no request fails if the daemon is killed while it gives a release up', async () => {
     const before = events().length
     daemon = await daemon.restart()
     await expectAnswers(['v3'], async () => {

@@ -1,4 +1,5 @@
 import { describe, test, vi } from 'vitest'
+import { FULL } from '../../support/full.ts'
 import { lacks, MOUNTS } from '../../support/needs.ts'
 import { kernelOf, OTHER_ARCHITECTURE, rootOf, SLOT_BYTES } from '../../support/pretend-disk.ts'
 import { POLL } from '../apps/support.ts'
@@ -16,9 +17,12 @@ async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<voi
   }
 }
 
+/** A short run tries each scenario on its first kind of machine, which differs from one scenario to the next. */
+const onKinds = (...kinds: Kind[]) => test.for(FULL ? kinds : kinds.slice(0, 1))
+
 // These tests mostly wait for deadlines, so they run side by side.
 describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
-  test.for(['systemd-boot', 'exec'] as const)(
+  onKinds('systemd-boot', 'exec')(
     'a host boots a bad image only once, then returns to the previous OS (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
@@ -42,7 +46,11 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  test.for(['systemd-boot', 'commands', 'exec'] as const)(
+  onKinds(
+    'exec',
+    'systemd-boot',
+    'commands',
+  )(
     'reports and repairs a host that falls back to the old system after a successful rollout (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
@@ -68,7 +76,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  test.for(['systemd-boot', 'commands'] as const)(
+  onKinds('commands', 'systemd-boot')(
     'denies an image that panics, but not one that the boot loader never tried (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, start }) => {
