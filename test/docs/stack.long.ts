@@ -1,6 +1,7 @@
 import { cpSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { FULL } from '../support/full.ts'
 import { type Computer, type Office, office } from '../support/hosts.ts'
 import { ability, lacks } from '../support/needs.ts'
 import { NAMESPACES } from '../support/netns.ts'
@@ -35,7 +36,9 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   afterAll(() => hosts?.close())
 
   test('every command of the guide succeeds with the output shown', { timeout: 900_000 }, async () => {
-    await follow(readFileSync(join(ROOT, 'docs/guides/stack.md'), 'utf8'), hosts.computers, { patience: 90 })
+    const guide = readFileSync(join(ROOT, 'docs/guides/stack.md'), 'utf8')
+    // A short run sends 40 orders a second.
+    await follow(FULL ? guide : guide.replace('-c 20 -q 5', '-c 20 -q 2'), hosts.computers, { patience: 90 })
   })
 
   test('every request of the load test succeeded and created exactly one order', async () => {

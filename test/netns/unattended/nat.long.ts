@@ -41,7 +41,7 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
   }
 
   // With four hosts per site, a host could wrongly pick all three of its relays from its own site.
-  test.each(FULL ? [1, 4] : [4])(
+  test.each(FULL ? [1, 4] : [1])(
     'doctor finds no problem before or after the only public relay restarts (hosts per NAT site: %i)',
     async siteSize => {
       const { daemons } = await startFleet(1, siteSize)

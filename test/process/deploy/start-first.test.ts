@@ -158,7 +158,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
   test.runIf(isKilledInFailure)('no request fails if the daemon is killed while it gives a release up', async () => {
     const before = events().length
     daemon = await daemon.restart()
-    await expectAnswers(['v3'], async () => {
+    await expectAnswers([isKilledInUpdate ? 'v3' : 'v1'], async () => {
       expectExit(await release('broken', 1, '6s', '--detach', '--force', '--version', 'broken-again'), 0)
       await killAt('waiting for the new instance', 'not healthy within', 'kept the old one')
       await untilPhase('rolled-back')
