@@ -18,11 +18,11 @@ async function withMachine(kind: Kind, run: (fleet: MachineFleet) => Promise<voi
 }
 
 /** A short run tries each scenario on its first kind of machine, which differs from one scenario to the next. */
-const onKinds = (...kinds: Kind[]) => test.for(FULL ? kinds : kinds.slice(0, 1))
+const onKinds = (kinds: Kind[]) => test.for(FULL ? kinds : kinds.slice(0, 1))
 
 // These tests mostly wait for deadlines, so they run side by side.
 describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
-  onKinds('systemd-boot', 'exec')(
+  onKinds(['systemd-boot', 'exec'])(
     'a host boots a bad image only once, then returns to the previous OS (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, status, ops }) => {
@@ -46,11 +46,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  onKinds(
-    'exec',
-    'systemd-boot',
-    'commands',
-  )(
+  onKinds(['exec', 'systemd-boot', 'commands'])(
     'reports and repairs a host that falls back to the old system after a successful rollout (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, until, ops }) => {
@@ -76,7 +72,7 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  onKinds('commands', 'systemd-boot')(
+  onKinds(['commands', 'systemd-boot'])(
     'denies an image that panics, but not one that the boot loader never tried (%s)',
     (kind, { expect }) =>
       withMachine(kind, async ({ machines: [machine], rollOut, start }) => {
