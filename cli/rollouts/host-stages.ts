@@ -35,6 +35,8 @@ export interface StageWording {
   readonly brief: boolean
   /** The label to print when a host enters a stage, for each stage whose start is reported. */
   readonly entered: Readonly<Partial<Record<HostStage, string>>>
+  /** Replaces a host's own explanation of a slow stage. */
+  readonly slow?: Readonly<Partial<Record<HostStage, string>>>
   readonly done: string
 }
 
@@ -90,6 +92,7 @@ export function watchHostStages(
 
   /** Explains why a host is still in its stage. Brief output omits failing checks, which the failure report covers. */
   function explanationOf({ stage, reason }: RolloutHost['steps'][number]): string | undefined {
+    if (wording.slow?.[stage] !== undefined) return wording.slow[stage]
     if (reason === '' || (wording.brief && (stage === 'checking' || stage === 'reverting'))) return undefined
     if (SELF_EXPLANATORY.includes(stage)) return reason
     if (!wording.brief || stage !== 'waiting') return `${STAGE_LABELS[stage]}: ${reason}`
@@ -132,7 +135,7 @@ export function watchHostStages(
     const detail = problem ?? (isStuck && current !== undefined ? explanationOf(current) : undefined) ?? last.detail
     if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
     else if (isStuck && problem === null && (current?.stage === 'fetching' || current?.stage === 'unpacking'))
-      say(stillText(current.stage, host))
+      say(stillText(current.stage, host, wording))
     else if (
       isStuck &&
       wording.brief &&
@@ -140,7 +143,7 @@ export function watchHostStages(
       current.stage !== 'waiting' &&
       performance.now() - last.printedAt > STILL_BUSY_MS
     )
-      say(stillText(current.stage, host))
+      say(stillText(current.stage, host, wording))
     else if (isStuck && performance.now() - last.printedAt > STILL_REBOOTING_MS && awaitsReboot(host, rollout))
       say(rollout.app === AGENT_LAYER ? 'waiting for fleetd to restart' : 'waiting for the host to reboot')
     last.detail = detail
@@ -194,9 +197,9 @@ function awaitsReboot({ node, steps }: RolloutHost, { permits = [], strategy }: 
   return permits.some(permit => permit.node === node && Date.now() < (permit.rebootBy ?? 0))
 }
 
-function stillText(stage: HostStage, { fetched }: RolloutHost): string {
+function stillText(stage: HostStage, { fetched }: RolloutHost, { slow }: StageWording): string {
   const share = stage === 'fetching' && fetched !== undefined ? `, ${Math.floor(fetched * 100)}%` : ''
-  return `still ${STAGE_LABELS[stage]}${share}`
+  return `still ${slow?.[stage] ?? STAGE_LABELS[stage]}${share}`
 }
 
 function outcomeText({ outcome, passedOver }: RolloutHost, { done }: StageWording): string {

@@ -22,7 +22,8 @@ const POLL_MS = 500
 export type Action = 'deploy' | 'run' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
 
 const WORDINGS: Partial<Record<Action, Report['wording']>> = {
-  removal: { brief: true, entered: {}, done: 'stopped' },
+  // To a host, a removal is the start of a release that runs nothing.
+  removal: { brief: true, entered: {}, slow: { starting: 'stopping' }, done: 'stopped' },
   run: { brief: true, entered: {}, done: 'completed' },
 }
 

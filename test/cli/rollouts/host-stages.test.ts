@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { appReport } from '../../../cli/apps/deploy/report.ts'
 import { describeFailure, EVERY_STAGE, watchHostStages } from '../../../cli/rollouts/host-stages.ts'
 
 const shown = (output: string): string[] => describeFailure({ name: 'n1', reason: 'exit 1', output }).slice(1)
@@ -55,6 +56,11 @@ test.each([
     expect(await linesDuring(stage, reason)).toContain(line)
   },
 )
+
+test('a host whose app is slow to stop for an undeploy is not said to start an image', async () => {
+  const { wording } = appReport({} as never, 'shop', 'removal')
+  expect(await linesDuring('starting', 'starting the new image', undefined, wording)).toEqual(['m1: stopping'])
+})
 
 test.each([
   ['is rebooting', 600_000, 2],
