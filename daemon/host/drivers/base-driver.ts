@@ -103,6 +103,7 @@ export interface DriverRunner {
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
   /** Returns the program's state. `run` changes with each start, so that earlier check results can be discarded. */
   state(): ProgramState & { readonly run: number }
+  hasExitedUnnoticed?(): Promise<boolean>
   warnings?(): Promise<string[]>
   output(bytes: number): Promise<string>
   /** The output since the last flip. Needed if `output` also holds that of earlier images. */
@@ -309,6 +310,7 @@ export function createBaseDriver(
       const { state, reason, pid, lastExit } = runner.state()
       return { state, reason, pid, lastExit }
     },
+    hasExitedUnnoticed: async () => (await runner.hasExitedUnnoticed?.()) ?? false,
     health: monitor.health,
     judgedHealth: monitor.judgedHealth,
     onHealth: monitor.onHealth,

@@ -277,6 +277,11 @@ export interface DriverSlots {
 /** The state, health and output of a layer's program. */
 export interface DriverHealth {
   state(): ProgramState
+  /**
+   * Whether the program has exited although `state` still says that it runs. The news of an exit can take seconds, so
+   * this asks whatever runs the program. If there are two instances, it is about the new one.
+   */
+  hasExitedUnnoticed?(): Promise<boolean>
   /** Lists the program's processes. Present only if fleetd runs the layer's program. */
   readonly pids?: (() => Promise<number[]>) | undefined
   /**

@@ -174,6 +174,8 @@ export interface Runtime {
    * process exits, and falls back to the stop signal if a call rejects.
    */
   stop?(run: RunSettings, colour: Colour): Promise<void>
+  /** Whether the program runs. Needed if the supervised process can outlast it, as an engine's client does. */
+  isRunning?(colour: Colour): Promise<boolean>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
   exitCause?(colour: Colour): Promise<ExitCause | undefined>
   /** Whether an unexpected exit was the doing of the runtime, and not of the program. */

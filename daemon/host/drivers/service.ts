@@ -150,6 +150,11 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         throw refused
       },
       state: () => ({ state: seen.state, reason: seen.reason, pid: seen.pid, run }),
+      async hasExitedUnnoticed() {
+        const before = seen
+        see(await unit.poll())
+        return before.state === 'running' && (seen.state !== 'running' || seen.invocation !== before.invocation)
+      },
       output: bytes => journal(bytes),
       outputSinceFlip: bytes => journal(bytes, flippedAt),
     }

@@ -23,7 +23,7 @@ export interface Activation {
   flip(image: Digest, actBy: Millis | null): Promise<ReplacementInput>
   /** Withdraws the layer's services, stops its program, and leaves the layer without an image. */
   remove(reason: string): Promise<ReplacementInput>
-  /** Asks peers to confirm that this host, or the new host launched to replace it, is healthy. */
+  /** Confirms that the program still runs, and that peers see this host, or the one launched to replace it, healthy. */
   confirm(): Promise<ReplacementInput>
   commit(): Promise<ReplacementInput>
   /** Moves this host's app replicas elsewhere before the new host that replaces it takes over. Runs once per permit. */
@@ -133,10 +133,9 @@ export function createActivation(
           enough: false,
           reason: 'the successor host that was launched to replace this host is gone',
         }
-      return {
-        type: 'confirmed',
-        ...(await init.members.confirm(seen, driver.health().health, signal, hadPeers(shared.intent))),
-      }
+      const answer = await init.members.confirm(seen, driver.health().health, signal, hadPeers(shared.intent))
+      const doubt = answer.enough ? await doubtThatItRuns(driver) : undefined
+      return { type: 'confirmed', ...(doubt === undefined ? answer : { enough: false, reason: doubt }) }
     },
     commit: () =>
       driver.system!.trial!.commit().then(
@@ -160,6 +159,15 @@ export function createActivation(
         return { type: 'retire-failed', reason: toFleetError(error).message }
       }
     },
+  }
+}
+
+/** Explains why the program cannot be taken to be running, if that is so. */
+async function doubtThatItRuns(driver: Driver): Promise<string | undefined> {
+  try {
+    return (await driver.hasExitedUnnoticed?.()) ? 'the program has exited; waiting for its exit status' : undefined
+  } catch (error) {
+    return `cannot tell whether the program still runs: ${toFleetError(error).message}`
   }
 }
 

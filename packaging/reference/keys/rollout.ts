@@ -60,7 +60,7 @@ export const ROLLOUT: Notes = {
     default: 'any time',
   },
   minHealthy: {
-    text: 'How long a host must pass its checks before its turn is over. It must be shorter than `deadline`. It should be longer than a failure takes to show: a busy engine needs a second or two to report that a container has exited.',
+    text: 'How long a host must pass its checks before its turn is over. It must be shorter than `deadline`.',
     default: `${time(PACE.minHealthy!)}, or half of \`deadline\` if that is less`,
   },
   deadline: {

@@ -167,9 +167,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     const original = readFileSync(join(second, 'compose.yaml'))
     edit(second, 'compose.yaml', 'shm_size: 128mb', 'shm_size: 192mb')
     edit(second, 'compose.yaml', "--save ''", "--save '' --maxmemory 64mb")
-    // The worker has no check, and a busy engine takes longer to report its exit than the project's minHealthy.
-    const broken = 'command: [sh, -c, exit 1]\n    x-fleet: { rollout: { minHealthy: 10s } }'
-    edit(second, 'compose.yaml', 'command: [work]', broken)
+    edit(second, 'compose.yaml', 'command: [work]', 'command: [sh, -c, exit 1]')
     const fleetctl = start(a, deploySecond())
     let output = ''
     fleetctl.stdout.on('data', piece => (output += piece))

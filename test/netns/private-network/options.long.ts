@@ -1,6 +1,6 @@
 // Container options, restart policies, consent and aliases, from deploy.yaml to running containers on both engines.
 import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { expectExit } from '../../process/deploy/fleet.ts'
@@ -31,6 +31,11 @@ const nginxWith = (location: string): Files => ({
 /** Podman drops its configured limits if any is given, and a sandboxed machine may not allow its built-in ones. */
 const ULIMITS = { nofile: { soft: 500, hard: 600 }, nproc: 1024 }
 const IDLE = 'sleep 1000'
+/** Wraps an engine's client, which then outlasts the containers of the app `late`, as it does on a busy host. */
+const LATE_CLIENT = `#!/bin/sh
+engine=$(PATH=\${PATH#*:} command -v "\${0##*/}")
+case $* in run*-late-*) "$engine" "$@"; code=$?; sleep 8; exit $code ;; esac
+exec "$engine" "$@"`
 
 describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run options', { timeout: 300_000 }, () => {
   let site: Site
@@ -50,8 +55,14 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     site = await Site.create()
     const config = join(site.box.dir, 'consent.yaml')
     writeFileSync(config, 'releaseUsers: [root]\n')
-    for (const kind of ['podman', 'docker'] as const)
-      machines[kind] = await site.join(await site.plug(kind, kind), { flags: ['--config', config] })
+    const bin = join(site.box.dir, 'bin')
+    mkdirSync(bin)
+    for (const kind of ['podman', 'docker'] as const) {
+      writeFileSync(join(bin, kind), LATE_CLIENT, { mode: 0o755 })
+      const machine = await site.plug(kind, kind)
+      const within = [...machine.within, 'env', `PATH=${bin}:${process.env.PATH}`]
+      machines[kind] = await site.join(machine, { within, flags: ['--config', config] })
+    }
     machines.strict = await site.join(await site.plug('strict', 'program'))
     await allSeeAlive(site.machines.map(({ daemon }) => daemon))
     const musl = join(site.box.dir, 'musl')
@@ -132,6 +143,13 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
       expect((await logsOf(app)).match(/ran|broken/g)).toEqual(['ran', 'broken'])
       expectExit(await ctl('restart', app, '--min-healthy', '200ms'), 0)
       await expect.poll(async () => (await logsOf(app)).match(/ran/g)?.length, SOON).toBe(2)
+    })
+
+    test("a container that exits within minHealthy fails its deploy, also if the engine's client is late", async () => {
+      const run = { restart: 'never', command: 'sleep 1; exit 3' }
+      const failed = await deploy('late', run, { rollout: { minHealthy: '4s' } })
+      expect(failed.stdout + failed.stderr).toMatch(/exit 3\) and is not restarted/)
+      expect(failed.code).not.toBe(0)
     })
 
     test('a one-shot runs once for each deploy, takes over its data, and runs again after a failure', async () => {

@@ -20,6 +20,7 @@ import { createHostPaths } from './host-paths.ts'
 import { assertSupported } from './host-support.ts'
 import { assertNoDataHidden, imageMounts } from './image-volumes.ts'
 import { EngineImages, type LoadedImage } from './images.ts'
+import { inspect } from './inspect.ts'
 import { readLayout } from './layout.ts'
 import { AnonymousVolumes } from './legacy/anonymous-volumes.ts'
 import { limitProblem } from './limits.ts'
@@ -214,6 +215,10 @@ export class ContainerRuntime implements Runtime {
    */
   async stop({ stopTimeout }: RunSettings, colour: Colour = 'blue'): Promise<void> {
     await stopContainer(await this.engine(), this.main[colour].name, stopTimeout)
+  }
+
+  async isRunning(colour: Colour): Promise<boolean> {
+    return (await inspect(await this.engine(), this.main[colour].name))?.State.Running === true
   }
 
   exitCause(colour: Colour = 'blue'): Promise<ExitCause | undefined> {

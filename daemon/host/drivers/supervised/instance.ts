@@ -9,6 +9,7 @@ import type { ActiveSettings } from '../driver.ts'
 import { configureIngress } from '../ingress.ts'
 import { addressIn, forwardsOf, type PrivateInstance, subnetAround } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
+import { processInfo } from '../process/process-table.ts'
 import { createProgram, type EndingPolicy, type Program, type ProgramSpec } from '../process/program.ts'
 import { DEFAULT_STOP } from '../process/stop-order.ts'
 import type { ProgramHost, ProgramInstance, Runtime, Variables } from '../runtime.ts'
@@ -89,6 +90,13 @@ export class Instance implements MonitoredProgram {
   /** Whether the program has ended, and is not started again. */
   hasEnded(): boolean {
     return ['completed', 'failed'].includes(this.program.state().state)
+  }
+
+  async hasExitedUnnoticed(): Promise<boolean> {
+    const { state, pid } = this.program.state()
+    if (state !== 'running') return false
+    if (processInfo(pid!)?.hasEnded !== false) return true
+    return (await this.layer.workloads.runtimes.of(this.workload()!)?.isRunning?.(this.colour)) === false
   }
 
   services(): ActiveSettings['services'] {

@@ -249,6 +249,10 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.instances.newest.state()
   }
 
+  hasExitedUnnoticed(): Promise<boolean> {
+    return this.instances.newest.hasExitedUnnoticed()
+  }
+
   health(): HealthReport {
     return this.instances.healthOf(this.instances.serving)
   }

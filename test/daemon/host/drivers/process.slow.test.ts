@@ -2,6 +2,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
+import { processInfo } from '../../../../daemon/host/drivers/process/process-table.ts'
 import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, driverOf, image, type Lab, lab, never, runningIn, server, serverConfig, textOf } from './support.ts'
@@ -44,6 +45,18 @@ describe('the process driver', () => {
     expect(driver.current()).toMatchObject({ digest: undefined, slot: undefined, previous: undefined })
     expect(driver.state().state).toBe('stopped')
     expect(driver.slots().map(({ role }) => role)).toEqual(['empty', 'empty'])
+  })
+
+  it('finds an exit that the daemon was too busy to notice', async () => {
+    const driver = await open()
+    await install(driver, 'v1')
+    await healthy(driver)
+    expect(await driver.hasExitedUnnoticed!()).toBe(false)
+    const pid = driver.state().pid!
+    process.kill(pid, 'SIGKILL')
+    while (processInfo(pid)?.hasEnded === false);
+    expect(driver.health().health).toBe('passing')
+    expect(await driver.hasExitedUnnoticed!()).toBe(true)
   })
 
   it("starts the program in the current image's directory, and leaves no process behind after a stop", async () => {

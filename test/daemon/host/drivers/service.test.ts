@@ -89,6 +89,16 @@ InvocationID=$(wc -l < called)" > shown
     expect(driver.health()).toMatchObject({ health: 'failing', reason: expect.stringContaining('failed') })
   })
 
+  it.each([
+    ['failed', 'ActiveState=failed\nInvocationID=1'],
+    ['was restarted', 'ActiveState=active\nInvocationID=2'],
+  ])('finds out before its next poll that the unit %s', async (_, shown) => {
+    await goTo('v1')
+    expect(await driver.hasExitedUnnoticed!()).toBe(false)
+    writeFileSync(at('shown'), shown)
+    expect(await driver.hasExitedUnnoticed!()).toBe(true)
+  })
+
   it('keeps the old image when systemd refuses to restart the unit', async () => {
     await goTo('v1')
     writeFileSync(at('denied'), '')
