@@ -5,7 +5,7 @@ import { CHANGING, type Fleet } from './fleet.ts'
 type Layer = MemberView['layers'][number]
 
 /** The health states of a layer on one host, in the order in which health bars show them. */
-const LAYER_HEALTHS = ['healthy', 'other', 'changing', 'failing', 'down', 'unknown', 'empty'] as const
+const LAYER_HEALTHS = ['healthy', 'completed', 'other', 'changing', 'failing', 'down', 'unknown', 'empty'] as const
 export type LayerHealth = (typeof LAYER_HEALTHS)[number]
 
 export interface Part {
@@ -14,9 +14,10 @@ export interface Part {
   readonly word: string
 }
 
-/** The colour and label of each health state. Green (`ok`) means that a program runs and passes its checks, if any. */
+/** The colour and label of each health state. Green (`ok`) means that a program passes its checks or has completed. */
 export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
   healthy: { kind: 'ok', word: 'healthy' },
+  completed: { kind: 'ok', word: 'completed' },
   other: { kind: 'busy', word: 'on another image' },
   changing: { kind: 'busy', word: 'being replaced' },
   failing: { kind: 'bad', word: 'failing' },
@@ -35,8 +36,12 @@ export function layerHealthOf(member: MemberView, layer: Layer | undefined): Lay
   // Fall back to the member's overall health, because an older daemon does not report health per layer.
   const health = layer.health ?? member.health
   if (health === 'failing' || (layer.health === undefined && layer.state === 'failed')) return 'failing'
-  return health === 'passing' ? 'healthy' : 'unknown'
+  if (health !== 'passing') return 'unknown'
+  return layer.completed === undefined ? 'healthy' : 'completed'
 }
+
+/** Returns the health to show for a host that does not run the target image, which is never green. */
+export const offTarget = (health: LayerHealth): LayerHealth => (HEALTH_STYLES[health].kind === 'ok' ? 'other' : health)
 
 export const isUnhealthy = (health: LayerHealth): boolean => health === 'failing' || health === 'down'
 
@@ -75,5 +80,5 @@ export function appHealthOf(fleet: Fleet, { app, target }: AppView, { node, last
   if (member === undefined || (member.status === 'alive' && lastSeen !== undefined)) return 'unknown'
   const layer = member.layers.find(each => each.layer === app)
   const health = layerHealthOf(member, layer)
-  return health === 'healthy' && target !== null && layer?.digest !== target.digest ? 'other' : health
+  return target !== null && layer?.digest !== target.digest ? offTarget(health) : health
 }

@@ -12,6 +12,7 @@ const APP: Layer = { layer: 'app', digest: DIGEST, version: 'shop:v1', state: 'r
 test.each<[string, Partial<MemberView>, Partial<Layer>, string]>([
   ['passes beside a failing layer', { health: 'failing' }, { health: 'passing' }, 'healthy'],
   ['crash-loops', { health: 'failing' }, { health: 'failing' }, 'failing'],
+  ['has run to completion', {}, { health: 'passing', completed: 'one-shot' }, 'completed'],
   ['has not been checked', {}, { health: 'unknown' }, 'unknown'],
   ['has nothing installed', {}, { digest: null, state: 'empty' }, 'empty'],
   ['is the installed system', {}, { digest: null, state: 'empty', wholeHost: true, health: 'passing' }, 'healthy'],
@@ -48,6 +49,12 @@ test('a device that has stopped answering is not shown as healthy, although it i
   const healthOf = (host: Partial<AppHost>) =>
     appHealthOf(fleet, { app: 'app', target: null }, { node: ship.id, ...host })
   expect([healthOf({}), healthOf({ lastSeen: ship.since })]).toEqual(['healthy', 'unknown'])
+})
+
+test.each([{}, { completed: 'program' } as const])('a layer that is behind its target is not green: %j', rest => {
+  const host = member('a', { layers: [{ ...APP, health: 'passing', ...rest }] })
+  const fleet = { members: new Map([[host.id, host]]), whole: true }
+  expect(appHealthOf(fleet, { app: 'app', target: { digest: 'b'.repeat(64) } }, { node: host.id })).toBe('other')
 })
 
 test('strips ANSI colours from logs and escapes control and bidi characters', () => {

@@ -2,7 +2,7 @@ import type { Divergence, Hotfixes } from '../../../../../protocol/index.ts'
 import { runningName } from '../../../../../protocol/rollouts/system.ts'
 import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
-import { healthParts, healthsOn, type Part } from '../health.ts'
+import { healthParts, healthsOn, offTarget, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
 import { Answered, HealthBar, Section, Table } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
@@ -60,10 +60,7 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers, who
   const partsOf = (digest: string | null): Part[] => {
     const isWanted = digest === (wanted?.digest ?? digest)
     const healths = [...healthsOn(fleet, { digest, layer, group }).values()]
-    return healthParts(
-      healths.map(health => (health === 'healthy' && !isWanted ? 'other' : health)),
-      nodes,
-    )
+    return healthParts(isWanted ? healths : healths.map(offTarget), nodes)
   }
   return (
     <Section title={`${group}, layer ${layer}`}>
