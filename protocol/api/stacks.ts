@@ -21,6 +21,8 @@ const stepViewSchema = z.object({
   waitsFor: list(label).optional(),
   /** Set if the app was new, and so was stopped instead of going back. */
   stopped: z.literal(true).optional(),
+  /** Set if the step only restarts the app or changes its placement. */
+  sameRelease: z.literal(true).optional(),
   /** Set if the step's rollout is paused. */
   paused: z.literal(true).optional(),
 })

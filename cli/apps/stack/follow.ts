@@ -9,6 +9,7 @@ import { follow, PAUSED, type Report, ROLLED_BACK } from '../../rollouts/follow.
 import { listed } from '../deploy/preflight.ts'
 import { type Action, announce, appReport } from '../deploy/report.ts'
 import { serviceOf } from './find.ts'
+import { outcomesOf } from './outcomes.ts'
 
 const POLL_MS = 250
 /** How long to keep trying to reach a daemon that is restarting. */
@@ -124,21 +125,6 @@ function lineFor(
 
 const complain = ({ terminal }: Context, text: string): void =>
   void terminal.stderr.write(`${plain(`fleetctl: ${text}`)}\n`)
-
-/** Says what became of the services that did not fail. */
-function outcomesOf({ stack, steps }: StackDeployView, hasBegun: (app: string) => boolean): string[] {
-  const outcomeOf = ({ app, state, stopped }: StepView): string | undefined => {
-    if (state === 'done') return 'kept their new release, because they have data'
-    if (state !== 'reverted') return undefined
-    return !hasBegun(app) ? 'were left as they were' : stopped ? 'were stopped' : 'went back'
-  }
-  const services = new Map<string, string[]>()
-  for (const step of steps) {
-    const outcome = outcomeOf(step)
-    if (outcome !== undefined) services.set(outcome, [...(services.get(outcome) ?? []), serviceOf(stack, step.app)])
-  }
-  return [...services].map(([outcome, names]) => plain(`  services that ${outcome}: ${listed(names)}`))
-}
 
 async function reportFailure(context: Context, deploy: StackDeployView, begun: ReadonlySet<string>): Promise<number> {
   const { stack, group, steps } = deploy

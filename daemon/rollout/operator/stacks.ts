@@ -92,14 +92,16 @@ function viewOf(value: LedgerValue, { name, first, phase, steps }: StackDeploy):
     const generation = first + position
     const current = appState(value, app)
     const waitsFor = state === 'waiting' ? current.waitsFor : undefined
+    const rollout = current.generation === generation ? current : undefined
     return {
       app,
       generation,
       state,
       version: current.history.find(past => past.generation === generation)?.version ?? null,
       ...(waitsFor && { waitsFor }),
-      ...(current.generation === generation && current.stopped && { stopped: true }),
-      ...(current.generation === generation && current.phase === 'paused' && { paused: true }),
+      ...(rollout?.stopped && { stopped: true }),
+      ...(rollout?.terms && rollout.terms.image === rollout.before?.image && { sameRelease: true }),
+      ...(rollout?.phase === 'paused' && { paused: true }),
     }
   })
   return { stack: name, group: value.group, generation: first, phase, steps: views }
