@@ -1,14 +1,24 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { exclusively } from '../serial-queue.ts'
 import { diskError } from './disk-error.ts'
 
 /**
  * Replaces a file atomically and syncs it. A crash leaves either the old or the new content, never a mix. Once this
- * resolves, the new content is durable. The caller must serialize writes to one path. Throws `no-space`, with the old
- * content intact, or `unavailable`.
+ * resolves, the new content is durable. Writes to one path run in the order of the calls. Throws `no-space`, with the
+ * old content intact, or `unavailable`.
  */
-export async function writeDurably(path: string, content: string | Uint8Array, mode = 0o600): Promise<void> {
+export function writeDurably(path: string, content: string | Uint8Array, mode = 0o600): Promise<void> {
   const temporary = `${path}${TEMPORARY_SUFFIX}`
+  return exclusively(temporary, () => replaceThrough(temporary, path, content, mode))
+}
+
+async function replaceThrough(
+  temporary: string,
+  path: string,
+  content: string | Uint8Array,
+  mode: number,
+): Promise<void> {
   try {
     const file = await open(temporary, 'w', mode)
     try {

@@ -3,6 +3,7 @@ import { stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { decode, encode, FleetError, generateKeyPair, type KeyPair, keyPairFromSeed } from '../../../protocol/index.ts'
+import { exclusively } from '../serial-queue.ts'
 import type { DamageLog } from './damage.ts'
 import { readIfThere, writeDurably } from './durable.ts'
 import type { Files } from './files.ts'
@@ -19,9 +20,12 @@ const NEWEST_FORMAT = REFUSED_BY['0.3']
 
 export type OldRelease = keyof typeof REFUSED_BY
 
-export async function forbidDowngrade(path: string, release: OldRelease): Promise<void> {
+export function forbidDowngrade(path: string, release: OldRelease): Promise<void> {
+  const file = join(path, 'format')
   const format = REFUSED_BY[release]
-  if (((await readFormat(path)) ?? FORMAT) < format) await writeDurably(join(path, 'format'), `${format}\n`)
+  return exclusively(file, async () => {
+    if (((await readFormat(path)) ?? FORMAT) < format) await writeDurably(file, `${format}\n`)
+  })
 }
 
 /**

@@ -278,6 +278,13 @@ describe('format version', () => {
     })
     expect(everyFile()).toEqual(before)
   })
+
+  it('keeps the highest format when several parts of the daemon raise it at once', async () => {
+    await visit(async dir => {
+      await Promise.all(['0.3', ...Array(10).fill('0.2')].map(release => dir.forbidDowngrade(release)))
+    })
+    expect(readFileSync(join(path, 'format'), 'utf8')).toBe('3\n')
+  })
 })
 
 describe('damaged or missing files', () => {

@@ -60,6 +60,12 @@ describe('a durable write', () => {
     expect(disk.steps).toEqual(['open', 'write', 'sync', 'rename', 'open folder', 'sync folder'])
   })
 
+  it('ends with the whole content of the last of several simultaneous writes', async () => {
+    const path = join(dir, 'a')
+    await Promise.all(['the longest of all', 'shorter', 'last'].map(content => writeDurably(path, content)))
+    expect(readFileSync(path, 'utf8')).toBe('last')
+  })
+
   it.each([
     ['open', 'ENOSPC', 'no-space'],
     ['write', 'ENOSPC', 'no-space'],
