@@ -31,7 +31,8 @@ export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
   plan === undefined ? app.reason : withFailedHost(app, plan)
 
 export function describeReason({ code, node, detail, result }: Reason, nameOf: NameOf = UNNAMED): string {
-  if (result !== undefined && node !== undefined) return `preDeploy on ${nameOf(node)} ${describeResult(result)}`
+  if (result !== undefined && node !== undefined)
+    return `the preDeploy or one-shot command on ${nameOf(node)} ${describeResult(result)}`
   if (code === 'soaking') return 'the hosts that were updated must stay healthy'
   if (code === 'hosts-lost')
     return 'too many hosts were lost during or after their update; the image may be deployed again, since the cause is unknown'

@@ -84,11 +84,13 @@ test.concurrent('no host is updated if preDeploy fails, and the release can be d
   expectExit(await release('cart', 'v2', {}), 0)
   const failed = await release('cart', 'v1', { preDeploy })
   expectExit(failed, 3)
-  expect(failed.stderr).toMatch(/stopped before any host changed: .*preDeploy on n\d failed with exit code 7/)
+  expect(failed.stderr).toMatch(
+    /stopped before any host changed: .*the preDeploy or one-shot command on n\d failed with exit code 7/,
+  )
   expect(failed.stderr).toContain('cart:v2 is still in place')
   const slow = await release('cart', 'v3', { preDeploy: { command: ['sleep', '3600'], timeout: '300ms' } })
   expectExit(slow, 3)
-  expect(slow.stderr).toMatch(/preDeploy on n\d timed out/)
+  expect(slow.stderr).toMatch(/the preDeploy or one-shot command on n\d timed out/)
   expect(linesOf('cart', 'starts')).toEqual(['v2', 'v2', 'v2'])
 
   database.open()

@@ -25,7 +25,7 @@ test('deploy reports an unknown outcome if the host running preDeploy dies', asy
   await expect.poll(() => existsSync(join(hosts[2]!.dir, 'data/shop/began')), POLL).toBe(true)
   hosts[2]!.kill('SIGKILL')
   expectExit(await second, 3)
-  expect((await second).stderr).toContain('preDeploy on n2 has an unknown outcome')
+  expect((await second).stderr).toContain('the preDeploy or one-shot command on n2 has an unknown outcome')
 
   migration.open()
   await hosts[2]!.restart()

@@ -74,7 +74,7 @@ test.concurrent('quotes only the preDeploy command that failed', async ({ expect
   expectExit(await release('migrates', '1', { ...file, rollout: PATIENT, preDeploy: 'echo migrated' }), 0)
   const failed = await release('migrates', '2', { ...file, preDeploy: 'echo locked; exit 4' })
   expectExit(failed, 3)
-  expect(failed.stderr).toContain('preDeploy on n0 failed with exit code 4')
+  expect(failed.stderr).toContain('the preDeploy or one-shot command on n0 failed with exit code 4')
   expect(quotedIn(failed.stdout)).toEqual(['locked'])
 })
 
