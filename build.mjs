@@ -1,7 +1,7 @@
 // Builds dist/fleetd.js and dist/fleetctl.js as bundles, so that they start fast.
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 // `--out DIR` builds into DIR instead, and `--version V` sets the version that the programs report.
-// `--list-inputs` keeps no build, and prints the files that have code in the bundles.
+// `--list-inputs` prints the files that have code in the bundles, and keeps the build only with `--out`.
 import { spawnSync } from 'node:child_process'
 import {
   chmodSync,
@@ -77,7 +77,7 @@ if (import.meta.filename === process.argv[1]) {
     },
   })
   if (values.install && !isInstalled('.')) installDependencies()
-  if (values['list-inputs']) await listInputs()
+  if (values['list-inputs']) await listInputs(values.out, values.version)
   else if (values.out !== undefined) await bundlePrograms(values.out, values.version)
   else await replaceDist(outdir => bundlePrograms(outdir, values.version))
 }
@@ -113,13 +113,17 @@ function writeSystemFiles(outdir) {
   writeFileSync(join(system, 'files.json'), JSON.stringify(Object.fromEntries(modes)))
 }
 
-async function listInputs() {
+/**
+ * @param {string} [out] where to keep the build
+ * @param {string} [version] instead of package.json's
+ */
+async function listInputs(out, version) {
   inputs = new Set()
-  const outdir = mkdtempSync(join(tmpdir(), 'fleetd-inputs-'))
+  const outdir = out ?? mkdtempSync(join(tmpdir(), 'fleetd-inputs-'))
   try {
-    await bundlePrograms(outdir)
+    await bundlePrograms(outdir, version)
   } finally {
-    rmSync(outdir, { recursive: true })
+    if (out === undefined) rmSync(outdir, { recursive: true })
   }
   console.log([...inputs].join('\n'))
 }

@@ -14,13 +14,17 @@ interface Library {
   readonly version: string
 }
 
+/** Runs build.mjs with `flags`, and returns the files that have code in the bundles. */
+export const buildInputs = (...flags: string[]): string[] =>
+  run(process.execPath, ['build.mjs', '--list-inputs', ...flags]).split('\n')
+
 /**
  * Generates a CycloneDX bill of materials with npm. The serial number is removed and the time and name are replaced, so
  * that the output is reproducible.
  */
-export function sbom(): string {
+export function sbom(inputs: readonly string[]): string {
   const flags = ['--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--package-lock-only', '--include', 'dev']
-  const document = onlyBundled(JSON.parse(run('npm', ['sbom', ...flags])) as Document)
+  const document = onlyBundled(JSON.parse(run('npm', ['sbom', ...flags])) as Document, bundledLibraries(inputs))
   delete document.serialNumber
   document.metadata.timestamp = new Date(Number(sourceDate()) * 1000).toISOString()
   document.metadata.component.name = MANIFEST.name
@@ -28,9 +32,8 @@ export function sbom(): string {
 }
 
 /** Returns the NAME@VERSION of each library that has code in the bundles. */
-function bundledLibraries(): string[] {
-  const files = run(process.execPath, ['build.mjs', '--list-inputs']).split('\n')
-  const folders = new Set(files.flatMap(file => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []))
+function bundledLibraries(inputs: readonly string[]): string[] {
+  const folders = new Set(inputs.flatMap(file => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []))
   return [...folders].map(folder => {
     const { name, version } = JSON.parse(readFileSync(resolve(ROOT, folder, 'package.json'), 'utf8')) as Library
     return `${name}@${version}`
@@ -38,8 +41,7 @@ function bundledLibraries(): string[] {
 }
 
 /** Keeps only the bundled libraries, and marks them as required instead of dev-only. */
-function onlyBundled(document: Document): Document {
-  const bundled = bundledLibraries()
+function onlyBundled(document: Document, bundled: readonly string[]): Document {
   const locked = new Set(document.components.map(component => component['bom-ref']))
   const unlocked = bundled.filter(library => !locked.has(library))
   if (unlocked.length > 0)

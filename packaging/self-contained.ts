@@ -12,7 +12,8 @@ import {
   readRuntime,
 } from '../cli/hosts/package/index.ts'
 import { writeDocuments } from './documents.ts'
-import { MANIFEST, OUT, run, sourceDate } from './project.ts'
+import { MANIFEST, OUT, sourceDate } from './project.ts'
+import { buildInputs } from './sbom.ts'
 
 // What the commands for the Debian package and the tarball share. cli/hosts/package decides what the packages hold.
 
@@ -50,8 +51,8 @@ export async function writePackage(
 ): Promise<string> {
   const build = mkdtempSync(join(tmpdir(), 'fleetd-package-'))
   try {
-    run(process.execPath, ['build.mjs', '--out', build, '--version', recipe.version])
-    writeDocuments(build)
+    const inputs = buildInputs('--out', build, '--version', recipe.version)
+    writeDocuments(build, inputs)
     mkdirSync(out, { recursive: true })
     writeFileSync(resolve(out, name), await assemble({ ...recipe, build, date: new Date(Number(sourceDate()) * 1000) }))
     return resolve(out, name)

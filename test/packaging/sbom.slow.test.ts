@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { parts } from '../../packaging/licences.ts'
 import { ROOT } from '../../packaging/project.ts'
-import { sbom } from '../../packaging/sbom.ts'
+import { buildInputs, sbom } from '../../packaging/sbom.ts'
 
 interface Component {
   readonly 'bom-ref': string
@@ -16,7 +16,7 @@ let document: {
   readonly dependencies: readonly { readonly ref: string; readonly dependsOn: readonly string[] }[]
 }
 beforeAll(() => {
-  document = JSON.parse(sbom())
+  document = JSON.parse(sbom(buildInputs()))
 }, 60_000)
 
 const named = (name: string): Component[] => document.components.filter(component => component.name === name)
