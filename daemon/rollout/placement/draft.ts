@@ -134,12 +134,18 @@ function preferredHosts(
 
 const fallsShort = ({ lacksMemory, lacksPort }: ReplicaHost): boolean => lacksMemory === true || lacksPort === true
 
+const withoutSuspicions = (view: PlacementView): PlacementView => ({
+  ...view,
+  members: view.members.map(member => (member.status === 'suspect' ? { ...member, status: 'alive' } : member)),
+})
+
 function changeTo(
   view: PlacementView,
   app: App,
   placement: Placement | null,
-  { need, partners, chosen }: Constraints,
+  constraints: Constraints,
 ): PlacementDraft['change'] {
+  const { need, partners, chosen } = constraints
   const isSame = isDeepStrictEqual(placement, app.placement)
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
   const { replicas, failover } = placement
@@ -156,6 +162,9 @@ function changeTo(
   const { assignment } = assignReplicas(wanted, chosen ?? preferredHosts(view, app, current, partners), hosts)
   if (!isSame) assertEnoughMatch(view, placement, hosts)
   if (!isSame && assignment.length < wanted.replicas) {
+    // Most suspicions are refuted within a second, which is no reason to refuse a deploy.
+    if (view.members.some(({ status }) => status === 'suspect'))
+      return changeTo(withoutSuspicions(view), app, placement, constraints)
     assertFits(
       view,
       app,

@@ -88,16 +88,17 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
     a = await site.join(await site.plug('a', 'program'))
     b = await site.join(await site.plug('b', 'podman'))
     c = await site.join(await site.plug('c', 'docker'))
-    await allSeeAlive([a, b, c].map(({ daemon }) => daemon))
-    // Like ufw with its defaults, and the ports that the manual names.
+    // Like ufw with its defaults, and the ports that the manual names. The policy comes last, as does the VPN's route
+    // below, so that no host is cut off meanwhile.
     for (const host of [a, b])
-      host.sh(`iptables -P FORWARD DROP; iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT
-        iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -p tcp --dport 7946 -j ACCEPT`)
+      host.sh(`iptables -A INPUT -i lo -j ACCEPT; iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
+        iptables -A INPUT -p tcp --dport 7946 -j ACCEPT; iptables -P FORWARD DROP; iptables -P INPUT DROP`)
     // Like wg-quick with a default route, on a host that filters by reverse path.
     b.sh(`ip link add vpn up type veth peer name vpn-peer; ip link set vpn-peer up
-      ip route add default dev vpn table 51820
       ip rule add not fwmark 51820 table 51820; ip rule add table main suppress_prefixlength 0
+      ip route add default dev vpn table 51820
       sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv4.conf.all.src_valid_mark=1`)
+    await allSeeAlive([a, b, c].map(({ daemon }) => daemon))
   }, 300_000)
   afterAll(() => site?.close(), 120_000)
 

@@ -33,3 +33,17 @@ test('a replica pinned to a host that has left the fleet moves only when a plan 
     other,
   ])
 })
+
+test('a suspected host gets a replica if no other can, and a failed one does not', async () => {
+  const placement = { replicas: 1, tags: [], hosts: [], failover: null }
+  const ledger = group()
+  const draft = (...statuses) => {
+    const members = statuses.map((status, at) => ({ ...MEMBER, id: NODES[at], name: `n${at}`, status }))
+    const view = { value: ledger.value, members, labelsOf: () => labels, now: NOW, watchingSince: NOW }
+    return draftPlacement(view, ledger.app(), placement)
+  }
+  expect((await draft('suspect', 'alive')).change.assignment).toEqual([NODES[1]])
+  expect((await draft('alive', 'suspect')).change.assignment).toEqual([NODES[0]])
+  expect((await draft('failed', 'suspect')).change.assignment).toEqual([NODES[1]])
+  await expect(draft('failed')).rejects.toThrow('out of service: n0')
+})
