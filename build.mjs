@@ -45,6 +45,7 @@ const APART = {
 /** Programs that the daemon or systemd starts. Maps each source to its file beside the daemon. */
 const HELPERS = {
   'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js',
+  'daemon/data/copy/main.ts': 'fleetd-copy.js',
   'daemon/host/resolver/main.ts': 'fleetd-resolver.js',
   'daemon/host/drivers/tasks/runner-main.ts': 'fleetd-task-runner.js',
 }
@@ -60,6 +61,9 @@ const NATIVE_MODULES = [
   ...['linux-x64', 'linux-arm64', 'linux-arm', 'darwin-x64+arm64'].map(platform => `prebuilds/${platform}`),
   'build/Release/classic_level.node',
 ]
+
+/** koffi's native modules, through which the copying process calls the C library. It needs none of koffi's JavaScript. */
+const FFI_MODULES = ['x64', 'arm64', 'armhf'].map(name => `node_modules/koffi/build/koffi/linux_${name}/koffi.node`)
 
 /**
  * The files that have code in the bundles built so far. Only `--list-inputs` collects them, since that takes time.
@@ -96,7 +100,8 @@ async function bundlePrograms(outdir, version) {
 
 /**
  * Adds what fleetctl needs to assemble a package from the build (cli/hosts/package): the units and scripts, a fleetctl
- * that prefers the Node beside it, and the list of files. The list leaves out native modules, since few are for hosts.
+ * that prefers the Node beside it, and the list of files. It leaves out classic-level's native modules, since
+ * few are for hosts.
  * @param {string} outdir
  */
 function writeSystemFiles(outdir) {
@@ -108,7 +113,7 @@ function writeSystemFiles(outdir) {
   const modes = readdirSync(outdir, { recursive: true, encoding: 'utf8' })
     .sort()
     .map(path => ({ path, stats: statSync(join(outdir, path)) }))
-    .filter(({ path, stats }) => stats.isFile() && !path.endsWith('.node'))
+    .filter(({ path, stats }) => stats.isFile() && !/classic-level.*\.node$/.test(path))
     .map(({ path, stats }) => [path, stats.mode & 0o100 ? 0o755 : 0o644])
   writeFileSync(join(system, 'files.json'), JSON.stringify(Object.fromEntries(modes)))
 }
@@ -386,7 +391,8 @@ export async function bundleAgent(directory, { version, instead } = {}) {
 }
 
 /**
- * Writes classic-level into `directory`/node_modules: its JavaScript as one bundle, and its native modules.
+ * Writes classic-level into `directory`/node_modules: its JavaScript as one bundle, and its native modules. Adds
+ * those of koffi.
  * @param {string} directory
  */
 async function bundleNative(directory) {
@@ -398,6 +404,7 @@ async function bundleNative(directory) {
   writeFileSync(join(into, 'package.json'), `${JSON.stringify({ name, version, main: 'index.js' })}\n`)
   const present = NATIVE_MODULES.filter(path => existsSync(join(from, path)))
   for (const path of present) cpSync(join(from, path), join(into, path), { recursive: true })
+  for (const path of FFI_MODULES) cpSync(join(import.meta.dirname, path), join(directory, path))
 }
 
 /** @param {string} outdir */

@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander'
 import { APPS } from './apps/commands.ts'
+import { DATA } from './apps/data/commands.ts'
 import { SECRET } from './apps/secrets/commands.ts'
 import { COMPLETION } from './completion/commands.ts'
 import { CONTEXT } from './connection/contexts/commands.ts'
@@ -22,6 +23,7 @@ const GROUPS: readonly Group[] = [
   HOST,
   CONTEXT,
   SECRET,
+  DATA,
   IMAGE,
   ROLLOUT,
   NODE,

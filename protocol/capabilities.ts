@@ -21,6 +21,7 @@ export const FEATURES = [
   'private-network',
   'domains',
   STACKS_FEATURE,
+  'snapshots',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -70,6 +71,7 @@ const FEATURE_FOR = {
   joinsPrivateNetwork: 'private-network',
   servesDomains: 'domains',
   deploysStacks: STACKS_FEATURE,
+  holdsSnapshots: 'snapshots',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

@@ -146,6 +146,13 @@ export const LIMITS = {
   /** How much of that a stack may have for its deployer key to add more. */
   stackSecrets: 1024,
   stackSecretBytes: 2 * 1024 * 1024,
+  /** The maximum number of snapshots in a repository, and the maximum size of its catalog. */
+  snapshots: 400,
+  catalog: 384 * 1024,
+  /** How many other hosts may hold an app's snapshots. */
+  snapshotCopies: 8,
+  /** How many of the newest snapshots of an offsite repository are listed. */
+  offsiteSnapshots: 300,
   /** The maximum number of services per node. */
   services: 128,
   /** The maximum number of scheduled jobs per app. */

@@ -3,6 +3,7 @@
 // only protocol/ and knows nothing about membership or the network.
 
 export * from './audit/index.ts'
+export * from './data/index.ts'
 export * from './duties/index.ts'
 export * from './host/boot/index.ts'
 export * from './host/drain/index.ts'

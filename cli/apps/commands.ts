@@ -156,6 +156,7 @@ export const APPS: readonly Spec[] = [
         help: 'roll back to this version instead of the previous release',
         parse: storedVersion,
       },
+      { flags: '--with-data', help: 'also restore the snapshots that were taken before the release that is undone' },
       EXPORT,
       ...ROLLOUT_FLAGS,
       FORCE,

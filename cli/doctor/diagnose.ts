@@ -8,6 +8,7 @@ import { NETWORK } from './network.ts'
 import { PRIVATE_NETWORK } from './private-network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
+import { SNAPSHOTS } from './snapshots.ts'
 import { TARGETS } from './targets.ts'
 import { type Check, type Facts, type Finding, OFFLINE, offlineReport } from './types.ts'
 
@@ -19,6 +20,7 @@ const CHECKS: readonly Check[] = [
   TARGETS,
   HOLDERS,
   ...RELEASES_AND_SETTINGS,
+  SNAPSHOTS,
   NAMES,
   PRIVATE_NETWORK,
   ISOLATION,

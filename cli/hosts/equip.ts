@@ -37,6 +37,7 @@ export async function equip(
       host.installNetworkTools(say),
       cause => `${host.name} cannot run apps on the private network: ${cause}`,
     )
+  if (isNew || engine) await attempt(host.installRestic(say), cause => `${host.name} cannot take snapshots: ${cause}`)
   // This comes before the host joins, so that even its first containers use the resolver.
   if (isNew && resolver !== false)
     await attempt(

@@ -13,7 +13,7 @@ import type { Context } from '../context.ts'
 import { dependencyReporter } from './dependencies.ts'
 import { LOCK_TIMEOUT_S, lockReporter } from './dpkg-lock.ts'
 import { ENABLE_RESOLVER, INSTALL, RENAME, RUN_AS_ROOT, START } from './scripts.ts'
-import { type EngineName, INSTALL_ENGINE, INSTALL_NETWORK_TOOLS, stepReporter } from './software.ts'
+import { type EngineName, INSTALL_ENGINE, INSTALL_NETWORK_TOOLS, INSTALL_RESTIC, stepReporter } from './software.ts'
 import { SURVEY, type System, systemOf } from './survey.ts'
 
 /** A host that fleetctl is logged in to. All its operations share one SSH connection. */
@@ -24,6 +24,7 @@ export interface Host {
   /** Uploads and installs the package. `say` reports missing dependencies, and waits for dpkg's lock. */
   install(bytes: Buffer, say: (text: string) => void): Promise<void>
   installNetworkTools(say: (text: string) => void): Promise<void>
+  installRestic(say: (text: string) => void): Promise<void>
   /** Does nothing if the host has either engine. By default, it installs the one that suits the distribution. */
   installEngine(engine: EngineName | undefined, say: (text: string) => void): Promise<void>
   /** Starts the daemon if it is not already running, and waits until it responds. */
@@ -84,6 +85,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       install: (bytes, say) =>
         runInstaller(INSTALL[system.format], say, [`${bytes.length}`, system.installed ?? ''], Readable.from([bytes])),
       installNetworkTools: say => runInstaller(INSTALL_NETWORK_TOOLS, say, []),
+      installRestic: say => runInstaller(INSTALL_RESTIC, say, []),
       installEngine: (engine, say) => runInstaller(INSTALL_ENGINE, say, [engine ?? '']),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),
       rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),

@@ -1,4 +1,4 @@
-// Installs the programs that a host needs besides fleetd: the private network's tools, and a container engine.
+// Installs the programs that a host needs besides fleetd: the private network's tools, restic, and a container engine.
 import { APT, APT_OPTIONS } from './dependencies.ts'
 
 export type EngineName = 'podman' | 'docker'
@@ -49,6 +49,12 @@ missing=$(${MISSING_PACKAGES})
 [ -n "$missing" ] || exit 0
 update_lists
 install_named $missing`
+
+/** Installs restic, which stores snapshots, unless the host has it. */
+export const INSTALL_RESTIC = `${PACKAGE_MANAGER}
+! command -v restic >/dev/null || exit 0
+is_available restic || update_lists
+install_named restic`
 
 /**
  * Installs the engine $3, unless the host has either engine. Without $3 it installs podman, or Docker where the

@@ -22,7 +22,7 @@ import { draftToSupersede } from './supersede.ts'
 
 export type Image = AppView['earlier'][number]
 
-export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts'>
+export type Prepared = RolloutStartOptions & Pick<PlanScope, 'hosts' | 'restores'>
 
 export interface ToImage extends RolloutRef {
   readonly app: string
@@ -59,12 +59,13 @@ export async function goBack(
     if (report === undefined) reportOr(context, report).detach(status)
     return 0
   }
-  const { hosts, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
+  const { hosts, restores, ...settings } = await way.prepare(await assertAllowed(context, signer, way, options))
   const { replaces } = way
   const isActive = replaces !== undefined && !hasEnded(replaces)
   const request = { ...options, ...settings, group, layer: way.app, image: way.to.digest }
   const drafted = await draftToSupersede(context, signer, request, {
     hosts,
+    restores,
     goesBack: true,
     superseded: isActive && sign === undefined ? { generation: replaces.generation, reason } : undefined,
     ...(way.from && { purpose: 'rollback', forceIfDenied: true }),

@@ -96,7 +96,7 @@ export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafte
 
 /** The plan settings that the calling command sets itself, as opposed to the user's flags. */
 export interface PlanScope
-  extends Pick<Plan, 'purpose' | 'onFailure' | 'placement' | 'defaultFailover'>,
+  extends Pick<Plan, 'purpose' | 'onFailure' | 'placement' | 'defaultFailover' | 'restores'>,
     Pick<PlacementRequest, 'assignment'>,
     Pick<PlanContext, 'appSize'> {
   /** Restricts the plan to these hosts. */
@@ -159,7 +159,7 @@ export function planFrom(
   options: DraftRequest,
   scope: PlanScope,
 ): Omit<Drafted, 'redraft'> {
-  const { hosts, rosterOnly, forceIfDenied, purpose, onFailure, defaultFailover } = scope
+  const { hosts, rosterOnly, forceIfDenied, purpose, onFailure, defaultFailover, restores } = scope
   const { group, allowDataLoss } = options
   const draft: RolloutDraft = {
     ...whole,
@@ -203,6 +203,7 @@ export function planFrom(
       ...(purpose && { purpose }),
       ...(onFailure && { onFailure }),
       ...(preDeploy && { preDeploy }),
+      ...(restores && { restores }),
       ...(allowDataLoss && { allowDataLoss }),
       ...(defaultFailover !== undefined && { defaultFailover }),
     },

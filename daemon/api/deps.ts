@@ -12,6 +12,7 @@ import type { Members } from '../cluster/members/index.ts'
 import type { Queries } from '../cluster/queries/index.ts'
 import type { NodeLabels, Trust } from '../cluster/trust/index.ts'
 import type { Config } from '../config/index.ts'
+import type { AppData } from '../data/index.ts'
 import type { DriftMonitor } from '../host/drift/index.ts'
 import type { EvidenceStore } from '../host/evidence/index.ts'
 import type { EventHandlers } from '../host/handlers/index.ts'
@@ -97,6 +98,7 @@ export interface HostDeps {
   readonly secrets: Secrets
   readonly logs: Logs
   readonly oneOffs: OneOffs
+  readonly data: Pick<AppData, 'list' | 'verifyCopies' | 'statuses'>
   readonly privateNames?: PrivateNames | undefined
 }
 

@@ -6,6 +6,7 @@ import {
   type MemberStatus,
   type PromiseReport,
   type RolloutStatusView,
+  type SnapshotStatus,
 } from '../../protocol/index.ts'
 import { isOver } from '../../rollout/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
@@ -230,6 +231,31 @@ export function createMetrics(deps: ServerDeps, gc: Pick<PeriodicGc, 'collection
   )
   counter('fleet_promise_repairs_total', 'Repairs started for failing promises (host checks).', () =>
     host.promises.repairs(),
+  )
+  const perSnapshots = (name: string, help: string, value: (status: SnapshotStatus) => number | null): void =>
+    gauge(
+      name,
+      help,
+      set => {
+        for (const [app, status] of host.data.statuses()) {
+          const known = value(status)
+          if (known !== null) set.set({ app }, known)
+        }
+      },
+      ['app'],
+    )
+  const ageOf = (at: number | null): number | null => at && Math.max(0, Date.now() - at) / 1000
+  perSnapshots('fleet_snapshot_age_seconds', "Age of the app's newest snapshot on this host.", ({ at }) => ageOf(at))
+  perSnapshots('fleet_snapshot_copies', "Other hosts that hold the app's newest snapshot.", ({ copies }) => copies)
+  perSnapshots(
+    'fleet_snapshot_copied_age_seconds',
+    "Age of the app's newest snapshot that another host or the offsite repository has.",
+    ({ safeAt }) => ageOf(safeAt),
+  )
+  perSnapshots(
+    'fleet_snapshot_problem',
+    "1 while the app's snapshots are overdue, have too few copies or are behind offsite, else 0.",
+    ({ problem }) => Number(problem !== undefined),
   )
   const handlers = host.handlers.stats
   counter('fleet_handlers_started_total', 'Event handler runs started.', () => handlers().started)

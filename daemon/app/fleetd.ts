@@ -109,6 +109,7 @@ export async function startFleetd(
         secrets,
         logs: host.logs,
         oneOffs: host.oneOffs,
+        data: host.data,
         privateNames: host.privateNetwork,
       },
       rollouts: rolloutServices,

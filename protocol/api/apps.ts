@@ -4,7 +4,7 @@ import { releaseSchema } from '../images/release.ts'
 import { LIMITS } from '../limits.ts'
 import { PHASES } from '../rollouts/phase.ts'
 import { counter, digest, label, nodeId, publicKey, time } from '../statements/fields.ts'
-import { health } from '../statements/member.ts'
+import { health, snapshotStatusSchema } from '../statements/member.ts'
 import { placementSchema } from '../statements/rollout.ts'
 import { list } from './fields.ts'
 import {
@@ -76,6 +76,8 @@ const appHostSchema = z.object({
   health,
   /** Set if the program has completed, or the app is a one-shot. Nothing runs, and the host counts as healthy. */
   completed: z.literal(true).optional(),
+  /** Set if the app's settings ask for snapshots. */
+  snapshots: snapshotStatusSchema.optional(),
   /** Why the host is unhealthy or does not run the target image. Null if there is no problem. */
   problem: z.string().nullable(),
   /** Warnings about the program, such as an unenforced resource limit or a recent out-of-memory kill. */

@@ -5,6 +5,7 @@
 export * from './apps.ts'
 export type * from './audit.ts'
 export type * from './checkup.ts'
+export * from './data.ts'
 export {
   type ConsentView,
   type Divergence,
@@ -16,7 +17,6 @@ export {
   type LayerDrift,
   type TaintView,
 } from './drift.ts'
-
 export type * from './events.ts'
 export type * from './evidence.ts'
 export * from './explanation.ts'
@@ -37,6 +37,7 @@ export type { Route } from './route.ts'
 export type * from './routes.ts'
 export type * from './secrets.ts'
 export type * from './services.ts'
+export * from './snapshot-status.ts'
 export * from './stacks.ts'
 export * from './uploads.ts'
 export type * from './voters.ts'

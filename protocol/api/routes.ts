@@ -4,6 +4,7 @@ import { label } from '../statements/fields.ts'
 import { APP_ROUTES } from './apps.ts'
 import * as audit from './audit.ts'
 import * as checkup from './checkup.ts'
+import { DATA_ROUTES } from './data.ts'
 import * as keep from './drift.ts'
 import * as events from './events.ts'
 import * as evidence from './evidence.ts'
@@ -342,6 +343,7 @@ export const ROUTES = {
   ...APP_ROUTES,
   ...INVITE_ROUTES,
   ...JOB_ROUTES,
+  ...DATA_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
   ...STACK_ROUTES,

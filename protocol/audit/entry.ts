@@ -34,6 +34,8 @@ export const AUDIT_KINDS = [
   'secret-refused',
   'run',
   'run-refused',
+  'data',
+  'data-refused',
   // drift and host promises
   'taint',
   'drift',

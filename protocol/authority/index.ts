@@ -1,6 +1,7 @@
 // Authorization: verifies the policy chain, and decides whether the signers of a statement were allowed to sign it.
 export * from './authority.ts'
 export { assertNotFromTheFuture, signaturesMissing } from './checks.ts'
+export * from './data.ts'
 export * from './deployers.ts'
 export * from './fleet-keys.ts'
 export * from './grants.ts'

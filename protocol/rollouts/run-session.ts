@@ -1,9 +1,10 @@
-// The protocol of a `fleetctl run` session, between fleetctl and the host that runs the command. The daemon in between
+// The protocol of a `fleetctl run` or `fleetctl data` session, between fleetctl and the app's host. The daemon in between
 // may belong to another group and must not see secrets, so it only relays a TLS connection. Both ends authenticate with
 // their keys inside that connection.
 import { createHash } from 'node:crypto'
 import * as lengthPrefixed from 'it-length-prefixed'
 import * as z from 'zod'
+import { dataProgressSchema, dataResultSchema } from '../api/data.ts'
 import { problemSchema } from '../api/problem.ts'
 import { decode, encode } from '../codec/codec.ts'
 import { check, issueText } from '../codec/schema.ts'
@@ -27,7 +28,7 @@ export const RUN_PSK = { identity: 'fleetd/run/1', psk: createHash('sha256').upd
 /** The host sends a message at least this often, so that both ends notice a lost connection. */
 export const RUN_HEARTBEAT_MS = 2_000
 export const MAX_RUN_DATA_BYTES = 64 * 1024
-const MAX_MESSAGE_BYTES = 2 * MAX_RUN_DATA_BYTES
+const MAX_MESSAGE_BYTES = 4 * MAX_RUN_DATA_BYTES
 
 const proof = z.string().max(256)
 const data = bytes(MAX_RUN_DATA_BYTES)
@@ -41,6 +42,8 @@ export const runRequestSchema = z.discriminatedUnion('type', [
     proof,
     terminal: z.object({ ...size, name: z.string().regex(/^[\w.+-]{1,64}$/) }).nullable(),
   }),
+  /** `key` is that of the order's repository, which an operator can supply if too few hosts are left to. */
+  z.object({ type: z.literal('start-data'), order: bytes(LIMITS.runOrder), proof, key: bytes(64).nullable() }),
   z.object({ type: z.literal('stdin'), data }),
   z.object({ type: z.literal('end-of-input') }),
   z.object({ type: z.literal('resize'), ...size }),
@@ -53,6 +56,8 @@ export const runReplySchema = z.discriminatedUnion('type', [
   z.object({ type: z.enum(['stdout', 'stderr']), data }),
   z.object({ type: z.literal('heartbeat') }),
   z.object({ type: z.literal('ended'), result: runResultSchema }),
+  z.object({ type: z.literal('progress'), progress: dataProgressSchema }),
+  z.object({ type: z.literal('done'), result: dataResultSchema }),
   z.object({ type: z.literal('problem'), problem: problemSchema }),
 ])
 export type RunReply = z.infer<typeof runReplySchema>

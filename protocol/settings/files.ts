@@ -17,7 +17,7 @@ const target = text
   .regex(/^\/+[^/:][^:]*$/, 'expected an absolute path other than /, without a colon')
   .refine(path => hasNoDots(path) && !/\p{Cc}/u.test(path), 'expected a path without ".", ".." or control characters')
 
-const volumeName = z
+export const volumeName = z
   .string()
   .max(255)
   .regex(/^[A-Za-z0-9][\w.-]*$/, 'expected the name of a volume')

@@ -80,4 +80,5 @@ function containerProblems(run: RunSettings): RunProblem[] {
 export const hasNewerOptions = (run: RunSettings): boolean =>
   keysSetIn(run, { ...containerOptionFields, ...completionFields, ...secretFields }).length > 0 ||
   keysSetIn(run.resources, containerLimitFields).length > 0 ||
-  run.command?.length === 0
+  run.command?.length === 0 ||
+  run.data !== undefined

@@ -5,6 +5,7 @@ import { checksSchema } from './checks.ts'
 import { completionFields } from './completion.ts'
 import { containerFields } from './container.ts'
 import { containerOptionFields, containerUser } from './container-options.ts'
+import { dataSchema } from './data.ts'
 import { domainsFields } from './domains.ts'
 import { duration, longDuration } from './durations.ts'
 import { fileFields } from './files.ts'
@@ -136,5 +137,6 @@ export const runSchema = z.strictObject({
     .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)
     .default({}),
   ...jobFields,
+  data: dataSchema.optional(),
 })
 export type RunSettings = z.infer<typeof runSchema>

@@ -17,6 +17,8 @@ const matching = <T>(pattern: RegExp, error: string): z.ZodType<T> =>
 
 export const digest = matching<Digest>(/^[0-9a-f]{64}$/, 'expected a digest')
 export const publicKey = matching<PublicKey>(/^[0-9a-f]{64}$/, 'expected a public key')
+/** Names a repository of snapshots. */
+export const repositoryId = z.string().regex(/^[0-9a-f]{32}$/, 'expected the id of a repository')
 export const nodeId = matching<NodeId>(/^12D3Koo[1-9A-HJ-NP-Za-km-z]{45}$/, 'expected a node id')
 /** A non-negative integer. zod's `int` allows only safe integers. */
 export const counter = z.number().int().nonnegative()

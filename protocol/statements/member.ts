@@ -160,6 +160,18 @@ const layerDataSchema = z.object({
 })
 export type LayerData = z.infer<typeof layerDataSchema>
 
+/** Sums up the snapshots of an app on one host. */
+export const snapshotStatusSchema = z.object({
+  /** The time of the newest snapshot. Null before the first. */
+  at: time.nullable(),
+  /** How many other hosts hold that snapshot. */
+  copies: counter,
+  /** The time of the newest snapshot that would outlast this host. */
+  safeAt: time.nullable(),
+  problem: openEnum(z.enum(['overdue', 'too-few-copies', 'offsite-behind'])).optional(),
+})
+export type SnapshotStatus = z.infer<typeof snapshotStatusSchema>
+
 export const layerStatusSchema = z.object({
   layer: label,
   /** The image in the current slot. */
@@ -183,6 +195,8 @@ export const layerStatusSchema = z.object({
   /** This layer can roll back to the operating system that the host was originally installed with. */
   restorable: z.literal(true).optional(),
   data: layerDataSchema.optional(),
+  /** Set if the app's settings, or those of one that shares a volume with it, ask for snapshots. */
+  snapshots: snapshotStatusSchema.optional().catch(undefined),
   /** Nothing runs, and nothing should: the program has exited with 0, or the app only runs a command in each deploy. */
   completed: z.enum(['program', 'one-shot']).optional().catch(undefined),
 })

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import { counter, digest, fastIfLong, label, nodeId, reason, time } from './fields.ts'
+import { counter, digest, fastIfLong, label, nodeId, reason, repositoryId, time } from './fields.ts'
 import { stackPartSchema } from './stack.ts'
 import type { StatementKind } from './statement.ts'
 
@@ -190,6 +190,14 @@ export const planSchema = z
      * that does not know this field must reject the plan: see `markCritical`.
      */
     placement: placementSchema.nullable().optional(),
+    /**
+     * The snapshots that hosts restore for this plan. That of the plan's own app is restored while the host switches
+     * releases, and the others before any host does. This is a critical field.
+     */
+    restores: z
+      .array(z.object({ app: label, node: nodeId, repository: repositoryId, snapshot: digest }))
+      .max(LIMITS.replicas)
+      .optional(),
     /** Lets the plan's hosts start the app on whatever data they have, even none. */
     allowDataLoss: z.literal(true).optional(),
     /**

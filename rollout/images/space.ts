@@ -121,7 +121,7 @@ export function createSpace(init: SpaceInit): Space {
   return { use, collect }
 }
 
-const inBytes = (amount: Amount, size: number): number =>
+export const inBytes = (amount: Amount, size: number): number =>
   'bytes' in amount ? amount.bytes : Math.floor(size * amount.share)
 
 async function ofFileSystem(directory: string): Promise<{ size: number; free: number }> {

@@ -1,7 +1,7 @@
 // Decides which hosts run an app. Pure: voters commit what `assignReplicas` returns, and each host applies `isPlaced`.
 export { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
 export { isPinned, type LocalData } from './data.ts'
-export { dataLossOf, dataOf, dataProblemOf, installRefusal, rolloutFor } from './data-hosts.ts'
+export { dataLossOf, dataOf, dataProblemOf, installRefusal, placedHosts, rolloutFor } from './data-hosts.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
 export { type HostLabels, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
 export { claimOf, lacksMemoryToDeploy, memoryLeft, needOf } from './memory.ts'

@@ -5,6 +5,7 @@ import type { Context } from '../../context.ts'
 import { warnOfIgnored } from '../../input/flag-warnings.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
+import { hintAtSnapshots } from '../data/hint.ts'
 import { type DeployFile, readDeployFile } from '../file/file.ts'
 import { addFiles, changedFiles, withFiles } from '../file/mounted-files.ts'
 import { throwWithRolloutKeys } from '../file/rollout-keys.ts'
@@ -52,7 +53,10 @@ export async function deployApp(context: Context, place: string | undefined, fla
   return withSource(context, file, { group, uploadsEarly: signer !== undefined }, async (image, close) => {
     const facts = await gatherFacts(context, request, { measured: addFiles(image, file), close }, options)
     const fileChanges = options.dryRun ? await changedFiles(context, file, facts.running) : []
-    return apply(context, signer, await withReadiness(context, { ...facts, fileChanges }, options), options)
+    const code = await apply(context, signer, await withReadiness(context, { ...facts, fileChanges }, options), options)
+    if (code === 0 && signer !== undefined && file.data === undefined)
+      await hintAtSnapshots(context, group, [file.layer])
+    return code
   })
 }
 

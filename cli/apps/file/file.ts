@@ -44,9 +44,10 @@ export const deployFileSchema = z
     interpolate: z.boolean().optional(),
     groupSecrets: settings.secretNames.optional(),
     ...settings.jobFields,
+    data: settings.dataSchema.optional(),
     run: settings.runSchema
       .omit({ envTemplates: true, usesFleetPort: true, order: true, stack: true, preDeploy: true, jobs: true })
-      .omit({ secretVariables: true, secretReferences: true, moreSecrets: true })
+      .omit({ secretVariables: true, secretReferences: true, moreSecrets: true, data: true })
       .extend({ files: settings.writtenFiles, secrets: settings.secretNames.default([]) })
       .prefault({}),
     placement: placementSection.optional(),
@@ -219,9 +220,15 @@ function writtenOf({ value, templates, secretsElsewhere }: Resolved): Record<str
     run: { secrets = [], network: _, ...run } = {},
     preDeploy,
     jobs,
+    data,
     rollout,
   } = value as Record<string, Record<string, unknown>>
-  const written: Record<string, unknown> = { ...run, ...(preDeploy && { preDeploy }), ...(jobs && { jobs }) }
+  const written: Record<string, unknown> = {
+    ...run,
+    ...(preDeploy && { preDeploy }),
+    ...(jobs && { jobs }),
+    ...(data && { data }),
+  }
   if (usesFleetPort({ env: run.env ?? {}, secrets } as Parameters<typeof usesFleetPort>[0], written))
     written.usesFleetPort = true
   // The defaults are left out, so that hosts with an older fleetd accept them.

@@ -4,12 +4,14 @@ import type { Interpolated } from './interpolate.ts'
 
 const { isRecord } = settings
 
-/** Lists the secrets that an unvalidated file uses as variables, in references or as files. */
+/** Lists the secrets that an unvalidated file uses as variables, in references, as files or for its offsite repository. */
 export function secretsUsedBy({ value, secretsInEnv, secretsElsewhere }: Interpolated): string[] {
   const run = isRecord(value) && isRecord(value.run) ? value.run : {}
   const listOf = (given: unknown): unknown[] => (Array.isArray(given) ? given : [])
   const asFiles = listOf(run.files).map(entry => (isRecord(entry) ? entry.secret : undefined))
-  const names = new Set([...listOf(run.secrets), ...secretsInEnv, ...secretsElsewhere, ...asFiles])
+  const { offsite } = settings.dataSchema.safeParse(isRecord(value) && value.data).data ?? {}
+  const ofOffsite = offsite === undefined ? [] : Object.values(settings.offsiteSecretsOf(offsite))
+  const names = new Set([...listOf(run.secrets), ...secretsInEnv, ...secretsElsewhere, ...asFiles, ...ofOffsite])
   return [...names].filter(name => typeof name === 'string')
 }
 

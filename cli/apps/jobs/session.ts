@@ -4,6 +4,7 @@ import { connect, type TLSSocket } from 'node:tls'
 import {
   FleetError,
   type KeyPair,
+  type NodeId,
   proveKey,
   provenKey,
   publicKeyOf,
@@ -28,54 +29,107 @@ const SILENCE_MS = 20 * RUN_HEARTBEAT_MS
 
 type Send = (request: RunRequest) => boolean
 
-/** Runs a signed command on its host, attached to this process's stdio. Closing the connection stops the command. */
-export async function runSession(
-  { client, terminal, signal }: Context,
-  key: KeyPair,
-  order: Statement<RunOrder>,
-  wantsTerminal: boolean,
-): Promise<RunResult> {
-  const stream = await client.tunnel(order.body.node)
+export interface Session {
+  readonly socket: TLSSocket
+  readonly send: Send
+  sendAndWait(request: RunRequest): Promise<void>
+  /** Runs work beside the session. If it fails, so does the session. */
+  alongside(work: () => Promise<void>): void
+}
+
+interface Opening {
+  readonly node: NodeId
+  readonly key: KeyPair
+  /** Builds the first request, given the proof that the client has the key. */
+  start(proof: string): RunRequest
+}
+
+/**
+ * Opens a session with a host, and passes its replies to `onReply` until that returns a result. Resolves to undefined
+ * if the connection is lost after the first request.
+ */
+export async function withSession<T>(
+  { client, signal }: Context,
+  { node, key, start }: Opening,
+  onReply: (reply: RunReply, session: Session) => Promise<T | undefined>,
+): Promise<T | undefined> {
+  const stream = await client.tunnel(node)
   const socket = connect({
     ...RUN_TLS,
     socket: stream,
     pskCallback: () => RUN_PSK,
     checkServerIdentity: () => undefined,
   })
-  const send: Send = request => socket.write(runFrame(request))
-  const hasTerminal = wantsTerminal && terminal.stdin.isTTY === true && terminal.stdout.isTTY === true
+  const ended = new AbortController()
   const close = (): void => void socket.destroy()
+  const send: Send = request => socket.write(runFrame(request))
+  const session: Session = {
+    socket,
+    send,
+    sendAndWait: async request =>
+      void (send(request) || (await once(socket, 'drain', { signal: ended.signal }).catch(() => ended.abort()))),
+    alongside: work =>
+      void work().catch(error => {
+        if (ended.signal.aborted) return
+        failure = error
+        close()
+      }),
+  }
   signal.addEventListener('abort', close, { once: true })
-  let detach: (() => void) | undefined
+  let failure: unknown
   let isSent = false
   try {
     for await (const reply of repliesFrom(socket)) {
-      if (!isSent) {
-        if (reply.type !== 'hello' || provenKey(reply.proof, socket) !== publicKeyOf(order.body.node))
-          throw new FleetError(
-            'unauthorized',
-            "cannot verify the host's identity: the peer could not prove that it is the chosen host; nothing was run",
-          )
-        const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
-        send({ type: 'start', order: order.bytes, proof: proveKey(key, socket), terminal: size })
-        isSent = true
-      } else if (reply.type === 'started') detach ??= attachInput(terminal, hasTerminal, socket, send)
-      else if (reply.type === 'ended') return reply.result
-      else if (reply.type === 'problem') throw new FleetError(reply.problem.code, reply.problem.detail)
-      else if ('data' in reply && !terminal[reply.type].write(reply.data))
-        await once(terminal[reply.type], 'drain', { signal })
+      if (reply.type === 'problem' && isSent) throw new FleetError(reply.problem.code, reply.problem.detail)
+      const result = isSent ? await onReply(reply, session) : undefined
+      if (result !== undefined) return result
+      if (isSent) continue
+      if (reply.type !== 'hello' || provenKey(reply.proof, socket) !== publicKeyOf(node))
+        throw new FleetError(
+          'unauthorized',
+          "cannot verify the host's identity: the peer could not prove that it is the chosen host; nothing was run",
+        )
+      send(start(proveKey(key, socket)))
+      isSent = true
     }
   } finally {
     signal.removeEventListener('abort', close)
-    detach?.()
+    ended.abort()
     close()
     stream.destroy()
   }
+  if (failure !== undefined) throw failure
+  if (isSent) return undefined
   throw new FleetError(
     'unavailable',
-    isSent
-      ? 'the connection to the host was lost; the host will stop the command and record the outcome in its audit log'
-      : 'the host closed the connection, and nothing was run; the host may have too many open "fleetctl run" sessions',
+    'the host closed the connection, and nothing was run; the host may have too many open "fleetctl run" sessions',
+  )
+}
+
+/** Runs a signed command on its host, attached to this process's stdio. Closing the connection stops the command. */
+export async function runSession(
+  context: Context,
+  key: KeyPair,
+  order: Statement<RunOrder>,
+  wantsTerminal: boolean,
+): Promise<RunResult> {
+  const { terminal, signal } = context
+  const hasTerminal = wantsTerminal && terminal.stdin.isTTY === true && terminal.stdout.isTTY === true
+  const start = (proof: string): RunRequest => {
+    const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
+    return { type: 'start', order: order.bytes, proof, terminal: size }
+  }
+  let detach: (() => void) | undefined
+  const result = await withSession(context, { node: order.body.node, key, start }, async (reply, { socket, send }) => {
+    if (reply.type === 'started') detach ??= attachInput(terminal, hasTerminal, socket, send)
+    else if ('data' in reply && !terminal[reply.type].write(reply.data))
+      await once(terminal[reply.type], 'drain', { signal })
+    return reply.type === 'ended' ? reply.result : undefined
+  }).finally(() => detach?.())
+  if (result !== undefined) return result
+  throw new FleetError(
+    'unavailable',
+    'the connection to the host was lost; the host will stop the command and record the outcome in its audit log',
   )
 }
 

@@ -9,6 +9,7 @@ import { goBack, type Image, type Prepared } from '../../rollouts/go-back.ts'
 import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { assertMayDeploy } from '../../trust/authority.ts'
 import { type Signer, signerOf, signsAlone } from '../../trust/signer.ts'
+import { restoresFor } from '../data/with-data.ts'
 import { isOffline } from '../deploy/devices.ts'
 import { preflight, rosterOf, takingPart, warn } from '../deploy/preflight.ts'
 import { labelOf, manifestOf } from '../deploy/release.ts'
@@ -93,10 +94,15 @@ export async function restart(
   })
 }
 
+export interface RollbackFlags {
+  readonly to?: string
+  readonly withData?: true
+}
+
 export async function rollback(
   context: Context,
   name: string,
-  { to, ...flags }: ExportOptions & { readonly to?: string },
+  { to, withData, ...flags }: ExportOptions & RollbackFlags,
 ): Promise<number> {
   const app = await requireApp(context, name, flags.group)
   const { group, rollout, target } = app
@@ -108,7 +114,18 @@ export async function rollback(
   const wantsLocalPlan = isLocal(command) && flags.sign === undefined && signsAlone(signer)
   const isActive = to === undefined && isUnderWay(rollout) && target !== null && !(wantsLocalPlan && endsByItself(app))
   const active = isActive ? await readRollout(context, app) : undefined
-  if (isActive && active!.repeat == null && active!.irreversible === undefined && flags.export === undefined) {
+  if (withData && (wantsLocalPlan || flags.export !== undefined))
+    throw new FleetError(
+      'bad-input',
+      '--with-data cannot be used for hosts that update by themselves; use "fleetctl data restore"',
+    )
+  if (
+    isActive &&
+    !withData &&
+    active!.repeat == null &&
+    active!.irreversible === undefined &&
+    flags.export === undefined
+  ) {
     const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
     warnOfIgnored(context, flags, planFlags, 'when undoing a rollout that is still in progress')
     const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
@@ -118,7 +135,7 @@ export async function rollback(
   const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
   const from = (isActive ? rollout.image : settledTarget(app)) ?? image
   const isInPlace = app.hosts.every(host => !host.reachable || host.digest === image.digest)
-  if (image.digest === from.digest && isInPlace && flags.export === undefined) {
+  if (image.digest === from.digest && isInPlace && flags.export === undefined && !withData) {
     context.show(
       { app: name, group, image, changed: false },
       () => `${image.version} already runs in group ${group}; nothing to do`,
@@ -129,10 +146,12 @@ export async function rollback(
   const hosts = await preflight(context, { group, layer: name }, manifest)
   return carryOut(context, { ...command, manifest, hosts, purpose: 'rollback' }, options => {
     const isForAll = options.coordination === 'local'
-    const prepare = (): Prepared => {
+    const prepare = async (): Promise<Prepared> => {
+      const restores =
+        withData && (await restoresFor(context, signer, group, [{ app: name, image: image.digest }])).get(name)
       const count = (isForAll ? hosts : takingPart(hosts)).length
       announce(context, `rolling back to ${labelOf(manifest)} on ${plural(count, 'host')} of group ${group}`)
-      return { ...withAppDefaults(options), hosts: isForAll ? undefined : rosterOf(hosts) }
+      return { ...withAppDefaults(options), hosts: isForAll ? undefined : rosterOf(hosts), restores }
     }
     const way = { group, app: name, from, to: image, replaces: active, prepare }
     return goBack(context, signer, way, { ...options, report })

@@ -7,6 +7,7 @@ import { plain } from '../../output/text.ts'
 import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
 import { type ComposeProject, readCompose } from '../compose/index.ts'
+import { hintAtSnapshots } from '../data/hint.ts'
 import type { Output } from '../deploy/change-set.ts'
 import { type DeployFlags, deployApp, deployQuietly } from '../deploy/deploy.ts'
 import { groupsOf } from '../deploy/destination.ts'
@@ -127,6 +128,8 @@ async function deployProject(
   if (code !== 0 || flags.detach) return code
   if (steps.length > 0 || running !== undefined) announce(context, `stack ${place.name} runs in group ${group}`)
   for (const line of changes.addresses) announce(context, line)
+  const unprotected = project.services.filter(({ file }) => file.data === undefined).map(({ file }) => file.layer)
+  await hintAtSnapshots(context, group, unprotected)
   return execute(executorOf(context, signer), changes.after)
 }
 

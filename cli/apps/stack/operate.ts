@@ -6,6 +6,7 @@ import type { ExportOptions } from '../../rollouts/export.ts'
 import { giveOrder } from '../../rollouts/order.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
+import { restoresFor } from '../data/with-data.ts'
 import { listed, preflight, rosterOf } from '../deploy/preflight.ts'
 import { announce } from '../deploy/report.ts'
 import { optionsOfLastDeploy } from '../deploy/roll-out.ts'
@@ -90,16 +91,13 @@ export async function undeploy(
   return code
 }
 
-export async function rollback(
-  context: Context,
-  name: string,
-  given: Flags & { readonly to?: string },
-): Promise<number> {
-  const { stack: _, ...flags } = given
+export async function rollback(context: Context, name: string, given: Flags & oneApp.RollbackFlags): Promise<number> {
+  const { stack: _, withData, ...flags } = given
   const stack = await findStack(context, name, given, true)
-  if (stack === undefined) return oneApp.rollback(context, name, flags)
+  if (stack === undefined) return oneApp.rollback(context, name, { ...flags, ...(withData && { withData }) })
   const signer = await signerFor(context, stack, flags)
   const running = await unfinishedDeploy(context, stack)
+  if (running !== undefined && withData) throw stillRunningError(running)
   if (running !== undefined) return undo(context, signer, running, flags)
   const last = Math.max(...stack.apps.map(app => app.stack?.lastChange?.deploy ?? 0))
   const changed = stack.apps.filter(app => app.stack?.lastChange?.deploy === last)
@@ -114,12 +112,20 @@ export async function rollback(
     )
   const returning = changed.filter(app => previousOf(app) !== null)
   const added = changed.filter(app => previousOf(app) === null && isDeployed(app))
+  const returns = returning.map(app => ({ app: app.app, image: previousOf(app)!.digest }))
+  const restores = withData && (await restoresFor(context, signer, stack.group, returns))
   const steps: Step[] = []
   for (const app of returning) {
     const { group, app: layer } = app
     const manifest = await oneApp.requireManifest(context, previousOf(app)!)
     const hosts = rosterOf(await preflight(context, { group, layer }, manifest))
-    const scope = { purpose: 'rollback', goesBack: true, forceIfDenied: true, hosts } as const
+    const scope = {
+      purpose: 'rollback',
+      goesBack: true,
+      forceIfDenied: true,
+      hosts,
+      restores: restores?.get(layer),
+    } as const
     const rollout = {
       action: 'rollback',
       group,

@@ -1,4 +1,5 @@
 import type { AppHost, AppView, GroupVoters } from '../../../protocol/api/index.ts'
+import { describeSnapshots } from '../../../protocol/api/snapshot-status.ts'
 import type { Context } from '../../context.ts'
 import { tableFor } from '../../output/table.ts'
 import { plain, plural } from '../../output/text.ts'
@@ -16,7 +17,7 @@ import {
   portConflicts,
   USE_PLACEMENT,
 } from './misplaced.ts'
-import { STATUS_COLUMNS } from './table.ts'
+import { statusColumns } from './table.ts'
 
 /** The maximum number of host problems listed per app. Warnings have the same limit. `status APP` lists them all. */
 const MAX_LISTED = 10
@@ -54,9 +55,10 @@ export async function status(context: Context, app: string | undefined, flags: N
       ].filter(text => text !== undefined),
       ...unreadable,
     ]
-    return [tableFor(context, STATUS_COLUMNS, apps), ...(details.length === 0 ? [] : ['', ...details.map(plain)])].join(
-      '\n',
-    )
+    return [
+      tableFor(context, statusColumns(apps), apps),
+      ...(details.length === 0 ? [] : ['', ...details.map(plain)]),
+    ].join('\n')
   })
 }
 
@@ -96,6 +98,12 @@ function detailsOf({ app, group, rollout, hosts, domains = [] }: AppView, most: 
     ...limited(
       byText(warnings).map(text => `${app} on ${text}`),
       'warning',
+    ),
+    ...limited(
+      hosts.flatMap(({ name, snapshots }) =>
+        snapshots?.problem ? `${app} on ${name}: ${describeSnapshots(snapshots, Date.now())}` : [],
+      ),
+      'snapshot problem',
     ),
     ...limited(withProblems.map(line), 'host problem'),
   ]

@@ -1,4 +1,5 @@
 import type { AppHost, AppView } from '../../../protocol/api/index.ts'
+import { ageText, copiesText } from '../../../protocol/api/snapshot-status.ts'
 import type { RolloutPhase } from '../../../protocol/rollouts/phase.ts'
 import type { Tint } from '../../output/paint.ts'
 import type { TableCell, TableColumn } from '../../output/table.ts'
@@ -56,11 +57,27 @@ function rolloutText(app: AppView): string {
   return replaces ? `${rollout.phase}, from ${imageText(app, target)}` : rollout.phase
 }
 
-export const STATUS_COLUMNS: readonly TableColumn<AppView>[] = [
+/** Shows the worst of the app's hosts. */
+function snapshotCell({ hosts }: AppView): TableCell {
+  const all = hosts.flatMap(({ snapshots }) => snapshots ?? [])
+  if (all.length === 0) return { text: '' }
+  const [at, copies] = [Math.min(...all.map(each => each.at ?? 0)), Math.min(...all.map(each => each.copies))]
+  const text = at === 0 ? 'none yet' : `${ageText(at, Date.now())}, ${copiesText(copies)}`
+  return { text, tint: all.some(({ problem }) => problem) ? 'red' : at === 0 ? 'yellow' : 'green' }
+}
+
+const COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'TARGET', cell: app => imageText(app, incoming(app) ?? app.target) },
   { head: 'ON TARGET', cell: app => share(app, onTarget(app), 'yellow'), align: 'right' },
   { head: 'HEALTHY', cell: healthCell, align: 'right' },
+]
+
+export const statusColumns = (apps: readonly AppView[]): TableColumn<AppView>[] => [
+  ...COLUMNS,
+  ...(apps.some(({ hosts }) => hosts.some(({ snapshots }) => snapshots))
+    ? [{ head: 'SNAPSHOT', cell: snapshotCell, spare: true } as const]
+    : []),
   { head: 'ROLLOUT', cell: rolloutText },
 ]

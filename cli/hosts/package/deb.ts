@@ -63,7 +63,7 @@ function controlFiles(programs: Tree, { version, architecture, runtime }: Recipe
     // on a host without a mirror, and would install the kernel that wireguard-tools recommends.
     // List nodejs, so that `apt autoremove` does not remove it. Earlier fleetd packages installed nodejs as a
     // dependency, and apps may rely on it.
-    `Suggests: ${runtime === undefined ? '' : 'nodejs, '}nftables, conntrack, iproute2, wireguard-tools, wireguard-go`,
+    `Suggests: ${runtime === undefined ? '' : 'nodejs, '}nftables, conntrack, iproute2, wireguard-tools, wireguard-go, restic`,
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',
     ' images to each other in verified chunks, and roll them out a few hosts at a',

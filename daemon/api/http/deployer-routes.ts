@@ -190,6 +190,23 @@ const APPS: DeployerRoutes = {
     delegation.scope.demand(params)
     return assertSigner(delegation, SECRET_COMPARISON, body.statement, signal)
   }),
+  async 'GET /v1/data/:group'({ all, scope }, received, signal) {
+    const { group } = received.params
+    scope.demand({ group })
+    const { repositories, activities, unreachable } = await all['GET /v1/data/:group'](received, signal)
+    return {
+      group,
+      repositories: repositories.filter(({ apps, stack }) =>
+        apps.every(layer => scope.allows({ group, layer, stack })),
+      ),
+      activities: activities.filter(({ app }) => scope.allows({ group, layer: app })),
+      unreachable,
+    }
+  },
+  async 'POST /v1/data/:group/:app/verify'({ all, scope }, received, update, signal) {
+    scope.demand(received.params)
+    return all['POST /v1/data/:group/:app/verify'](received, update, signal)
+  },
   ...guarded('GET /v1/jobs/:group/:app', ({ scope }, { params }) => scope.demand(params)),
   'GET /v1/logs/:group/:app': ({ all, scope }, received, update, signal) =>
     whileAllowed(

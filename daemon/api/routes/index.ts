@@ -5,6 +5,7 @@ import type { ApiHandlers } from '../http/index.ts'
 import { appHandlers } from './apps.ts'
 import { auditHandlers } from './audit.ts'
 import { bundleHandlers } from './bundles.ts'
+import { dataHandlers } from './data.ts'
 import { dnsHandlers } from './dns.ts'
 import { driftHandlers } from './drift.ts'
 import { eventHandlers } from './events.ts'
@@ -42,6 +43,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...appHandlers(deps),
   ...stackHandlers(deps),
   ...jobHandlers(deps),
+  ...dataHandlers(deps),
   ...logHandlers(deps),
   ...secretHandlers(deps),
   ...driftHandlers(deps),

@@ -1,5 +1,6 @@
 import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { type AppData, createAppData } from '../../data/index.ts'
 import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
 import { IngressDirectory } from '../../host/ingress/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
@@ -21,6 +22,7 @@ import {
   builtInAgent,
   type Consents,
   createConsents,
+  createDataLedger,
   createDrains,
   createEvacuation,
   createHostAvailability,
@@ -59,6 +61,7 @@ export interface HostParts {
   readonly privateNetwork: PrivateNetwork | undefined
   readonly logs: Logs
   readonly oneOffs: OneOffs
+  readonly data: AppData
   readonly appPeers: AppPeers
   readonly ingress: IngressRunner
   readonly requirements: RequirementsCache
@@ -172,6 +175,22 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     layers: layers.all,
     onChange,
   })
+  const manifest: AppPeers['manifest'] = (image, signal) => appPeers.manifest(image, signal)
+  const data = await createAppData({
+    node,
+    network: memberNetwork,
+    hostName: config.name,
+    drivers: layers.drivers,
+    host: programHost,
+    secrets,
+    throttles: imageServices.throttles,
+    ledger: createDataLedger(node, ledger, manifest),
+    limits: live.settings,
+    manifest,
+    coDeployed: isolation.coDeployed,
+    isUpdating: app => layers.all.some(layer => layer.name === app && layer.holdsPermit()),
+    onChange: health.changed,
+  })
   const factory = createLayerFactory(node, {
     config,
     launched: context.launched,
@@ -181,6 +200,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     images,
     shared,
     programHost,
+    appData: data,
     consents,
     hostLock,
     downtime,
@@ -210,6 +230,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       layers,
       host: programHost,
       acceptsReleases,
+      data,
       services,
     }),
   })
@@ -246,6 +267,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     layers,
     consents,
     isolation,
+    data,
     manifestOf,
     redact: secrets.redact,
   })
@@ -266,6 +288,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     privateNetwork,
     logs,
     oneOffs,
+    data,
     appPeers,
     ingress,
     requirements,
@@ -280,6 +303,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       ports?.watch(createPortSurvey(apps, isolation))
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
+      data.start()
       ingress.start()
       drains.start()
       downtime.start(reboots.isLocked())
@@ -305,6 +329,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     async stop({ leave }) {
       downtime.stop()
       formerGroups.stop()
+      await data.stop()
       await jobs.stop()
       await releaseLayers.stop()
       await logs.stop()

@@ -19,6 +19,7 @@ import {
   type Images,
   openPins,
   type SpareCopies,
+  type Throttles,
 } from '../../images/index.ts'
 import { createReplicaOrders, createReplicator, type Replicator } from '../../images/replicas/index.ts'
 import { createPushes, type Pushes } from '../../images/tags/index.ts'
@@ -29,6 +30,8 @@ import type { DaemonContext } from './context.ts'
 export interface ImageServices extends ImageDeps {
   readonly holders: Holders
   readonly hints: ImageHints
+  /** Apps' data counts against the same limits. */
+  readonly throttles: Throttles
   stop(): Promise<void>
 }
 
@@ -56,17 +59,18 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
   const endorsements = createEndorsements(store, trust.demand)
   const hints = createImageHints(node)
   const peers = imagePeersOf(node, image => [...replicator.holders(image), ...spareCopies.requesters(image)], hints)
+  const throttles = await createThrottles({
+    db: dataDir.db,
+    limits: live.settings,
+    zone: () => node.labels().zone,
+    zoneOf: peer => directory.find(peer)?.zone ?? '',
+    now,
+    log,
+  })
   const images: Images = createImages({
     store: { ...store, endorse: endorsements.save },
     network: context.memberNetwork,
-    throttle: await createThrottles({
-      db: dataDir.db,
-      limits: live.settings,
-      zone: () => node.labels().zone,
-      zoneOf: peer => directory.find(peer)?.zone ?? '',
-      now,
-      log,
-    }),
+    throttle: throttles,
     now,
     random,
     log,
@@ -144,6 +148,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     copyOrders: orders,
     holders,
     hints,
+    throttles,
     spareCopies,
     async stop() {
       await replicator.stop()

@@ -95,6 +95,7 @@ export interface DriverRunner {
   readonly tasks?: Driver['tasks']
   readonly overlap?: (OverlapSteps & { judgedHealth(): HealthReport }) | undefined
   readonly data?: Driver['data']
+  readonly dataControl?: Driver['dataControl']
   readonly pids?: Driver['pids']
   readonly names?: Driver['names']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
@@ -139,7 +140,7 @@ export interface RunnerContext {
   /** Call when the runner's `state` has changed. */
   changed(): void
   /** Runs a step that the runner itself initiates, after the driver's pending steps. */
-  inTurn(step: () => Promise<void>): Promise<void>
+  inTurn<T>(step: () => Promise<T>): Promise<T>
 }
 
 /** Builds a driver from a runner, adding what drivers share: slots, staging, hooks, checks and serialized steps. */
@@ -286,6 +287,7 @@ export function createBaseDriver(
     system: runner.system,
     tasks: runner.tasks,
     data: runner.data,
+    dataControl: runner.dataControl,
     pids: runner.pids,
     names: runner.names,
     settings: active,

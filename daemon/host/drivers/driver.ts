@@ -10,6 +10,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
+import type { DataControl } from './data/control.ts'
 import type { PrivateInstance } from './private-network.ts'
 import type { ProgramState } from './program-state.ts'
 import type { Tasks } from './tasks/tasks.ts'
@@ -191,6 +192,8 @@ export interface DriverSteps {
   readonly overlap?: OverlapSteps | undefined
   /** Present only if fleetd runs the layer's program. */
   readonly data?: DataSteps | undefined
+  /** Present only if the layer runs releases. */
+  readonly dataControl?: DataControl | undefined
   /** Present only if the layer runs releases. */
   readonly names?: NameSteps | undefined
 }

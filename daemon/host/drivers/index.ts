@@ -20,7 +20,10 @@ export { boundBy, endpointOf, type PortUser, sharedPort } from './checks/ports.t
 export { type LayerConfig, layerSchema } from './config.ts'
 export { mayBeHostPath } from './container/mounts.ts'
 export { canPinVolumes } from './container/volume-pins.ts'
+export type { DataControl, DataHold } from './data/control.ts'
 export { createDataOwners, type DataOwners } from './data/data-owners.ts'
+export { isBelow, readMounts, resolved } from './data/disk.ts'
+export { StackData } from './data/stack-data.ts'
 export {
   type ActiveSettings,
   type Driver,
@@ -48,6 +51,7 @@ export {
 } from './private-network.ts'
 export { DEFAULT_USER, findAccount, isOwnUser, isRoot, OWN_USER } from './process/accounts.ts'
 export { AppGroup, CGROUPS } from './process/cgroups.ts'
+export { helperCommand } from './process/helper.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
 export { createOwnUsers } from './process/own-users.ts'
 export { userOf } from './process/process-table.ts'

@@ -3,6 +3,7 @@ import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/in
 import type { IngressDirectory } from '../ingress/directory.ts'
 import type { CheckShell } from './checks/health.ts'
 import type { DataOwners } from './data/data-owners.ts'
+import type { Pausable } from './data/pause.ts'
 import type { FreePorts } from './free-ports.ts'
 import type { Attached, NetworkAccess } from './private-network.ts'
 import type { Colour } from './process/colours.ts'
@@ -176,6 +177,10 @@ export interface Runtime {
   stop?(run: RunSettings, colour: Colour): Promise<void>
   /** Whether the program runs. Needed if the supervised process can outlast it, as an engine's client does. */
   isRunning?(colour: Colour): Promise<boolean>
+  /** Returns the app's containers, if any may be running. Stopping the processes of their clients would not pause them. */
+  pausable?(): Promise<Pausable | undefined>
+  /** Drops what the runtime has recorded about the files in the app's data, which were replaced. */
+  forgetFiles?(): Promise<void>
   /** Returns the cause of an unexpected exit, if known. Called before the program is restarted. */
   exitCause?(colour: Colour): Promise<ExitCause | undefined>
   /** Whether an unexpected exit was the doing of the runtime, and not of the program. */

@@ -1,5 +1,11 @@
 import type { Logger } from 'pino'
-import type { Digest, NodeId, SecretDelivery, SecretMatches } from '../../../protocol/index.ts'
+import {
+  type Digest,
+  FleetError,
+  type NodeId,
+  type SecretDelivery,
+  type SecretMatches,
+} from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import { type Catalog, CatalogReader } from './catalog.ts'
@@ -13,12 +19,15 @@ import { Resolver } from './resolver.ts'
 import { SecretStore } from './store.ts'
 import { Sync } from './sync.ts'
 import { newestOf } from './versions.ts'
+import { CERTIFICATE } from './wire.ts'
 
 export interface Secrets {
   /** Fetches the values of these secret versions from this host's disk, or else from its peers. */
   resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
   /** Returns the value of one of this group's secrets, if it is on this host. The default is its newest version. */
   stored(name: string, version?: Digest): string | undefined
+  /** Whether a member may hold all these secret versions. Throws if it does not answer, or this host lacks one. */
+  mayHold(node: NodeId, versions: readonly Digest[], signal: AbortSignal): Promise<boolean>
   /** Masks in `text` every secret of the group that this host holds, and those of stacks that were concealed. */
   readonly redact: (text: string) => string
   conceal(storedNames: readonly string[]): Promise<void>
@@ -64,6 +73,13 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     stored(name, version = newestOf(store.history({ group: group(), name }))?.id) {
       const { statement, payload } = (version && store.get(version)) ?? {}
       return payload && statement?.body.name === name && statement.body.group === group() ? textOf(payload) : undefined
+    },
+    async mayHold(node, versions, signal) {
+      const statements = versions.flatMap(version => store.get(version)?.statement ?? [])
+      if (statements.length < versions.length) throw new FleetError('not-found', "this host lacks the app's secrets")
+      if (statements.length === 0) return true
+      const certificate = node === peers.self ? peers.certificate() : await peers.ask(node, CERTIFICATE, null, signal)
+      return statements.every(peers.admission(node, certificate))
     },
     redact,
     conceal,

@@ -15,6 +15,7 @@ import {
 } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import type { AppData } from '../../data/index.ts'
 import {
   assertForwardsAreFree,
   createRuntimes,
@@ -33,6 +34,7 @@ import { lackOfRoom } from './room-for-both.ts'
 
 export interface PreflightInit extends HostApps {
   readonly acceptsReleases: boolean
+  readonly data: Pick<AppData, 'verify'>
   readonly services: Pick<Services, 'layerOf' | 'offered'>
 }
 
@@ -67,6 +69,7 @@ export function createPreflight(
     if (kindOfNetwork === 'private') verifyGroup('network: private', 'joinsPrivateNetwork')
     if (domains ?? ingress) verifyGroup(domains ? 'domains' : 'ingress', 'servesDomains')
     await runtimes.verify(workload)
+    await init.data.verify(layer, workload, signal)
     const foreignData = await host.dataOwners?.conflict(layer)
     if (foreignData !== undefined) refuse(foreignData)
     const conflict = await portConflict(workload, { layers: others, configured: config.layers, host })

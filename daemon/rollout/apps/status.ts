@@ -199,6 +199,7 @@ function hostView(seen: Observed, now: () => Millis): AppHost {
     // A dead device stays listed as alive for minutes, with the health that it last reported.
     health: lastSeen !== undefined || (isSilent && isWrittenOff(app, member.id)) ? 'unknown' : layerHealthOf(seen),
     ...(layer?.completed && { completed: true }),
+    ...(layer?.snapshots && { snapshots: layer.snapshots }),
     problem: cause === undefined ? null : problemText(cause),
     ...(lastSeen && { lastSeen: millis(Math.max(0, member.heardAt! - leadMs(now))) }),
     ...(lastSeen?.behind === undefined ? {} : { behind: lastSeen.behind }),

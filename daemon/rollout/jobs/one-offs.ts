@@ -3,12 +3,15 @@ import {
   assertMaySignRun,
   assertMayStartRun,
   assertNotFromTheFuture,
+  DATA_ORDER,
+  type DataAction,
   type Digest,
   describeResult,
   FleetError,
   grantsOf,
   LIMITS,
   type Manifest,
+  type Millis,
   type NodeId,
   open,
   type PublicKey,
@@ -21,12 +24,13 @@ import {
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import type { AppData } from '../../data/index.ts'
 import type { Tasks } from '../../host/drivers/index.ts'
 import type { Channel, Network } from '../../network/index.ts'
 import type { AppIsolation } from '../apps/isolation.ts'
 import type { Consents } from '../layer/consents.ts'
 import type { LayerSet } from '../layer/layer-set.ts'
-import { type StartCommand, serveSession } from './session.ts'
+import { type StartCommand, type StartData, serveSession } from './session.ts'
 import { openUsedOrders } from './used-orders.ts'
 
 const SERVICE = 'run'
@@ -36,11 +40,13 @@ const CONNECT_TIMEOUT_MS = 10_000
  * that it matches may take two UTF-16 code units.
  */
 const AUDIT_TEXT = new RegExp(`.{1,${LIMITS.reason / 2}}`, 'gsu')
+/** The orders that change and reveal no data, and so need no consent in a protected group. */
+const HARMLESS: readonly DataAction['type'][] = ['snapshot', 'prepare', 'list-offsite']
 const MAX_SESSIONS = 32
 /** The maximum number of sessions per peer, so that one peer's pending handshakes cannot use up MAX_SESSIONS. */
 const MAX_SESSIONS_PER_PEER = 16
 
-/** The sessions of `fleetctl run`: served by this host, or relayed to another. */
+/** The sessions of `fleetctl run` and `fleetctl data`: served by this host, or relayed to another. */
 export interface OneOffs {
   /**
    * Connects to a host, and returns a function that pipes a client's stream to that host. Throws `unavailable` or
@@ -55,6 +61,7 @@ export interface OneOffsInit {
   readonly layers: Pick<LayerSet, 'drivers'>
   readonly consents: Pick<Consents, 'current'>
   readonly isolation: Pick<AppIsolation, 'assertMayEnter'>
+  readonly data: Pick<AppData, 'order'>
   readonly manifestOf: (image: Digest) => Manifest | undefined
   readonly redact: (text: string) => string
 }
@@ -76,9 +83,49 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
     for (const recheck of rechecks) recheck()
   })
 
+  function assertFresh(order: Statement<{ readonly notAfter: Millis }>, what: string): void {
+    assertNotFromTheFuture(order, wallClock())
+    if (latest() > order.body.notAfter)
+      throw new FleetError(
+        'refused',
+        `cannot ${what}: the signed request expired on ${new Date(order.body.notAfter).toISOString()}; check the clocks, or sign it again`,
+      )
+  }
+
+  function assertConsent(): void {
+    const consent = consents.current()
+    if (consent !== null && (consent.until <= latest() || consent.plan !== null))
+      throw new FleetError(
+        'refused',
+        `group ${node.labels().group} is protected; an operator must first run: ${consent.ask}`,
+      )
+  }
+
+  const startData: StartData = async (bytes, caller, client) => {
+    let run: ReturnType<AppData['order']>
+    try {
+      const order = open(DATA_ORDER, trust.demand().fleet, bytes)
+      if (order.body.node !== network.self || order.body.group !== node.labels().group)
+        throw new FleetError('refused', 'the order is addressed to a different host or group')
+      if (caller === undefined || !order.signers.includes(caller))
+        throw new FleetError('unauthorized', "the caller's key did not sign this order, so it may be a replay")
+      run = init.data.order(order, caller, client)
+      run.assertAllowed()
+      assertFresh(order, 'carry out the order')
+      if (!HARMLESS.includes(order.body.action.type)) assertConsent()
+      await use(order)
+    } catch (error) {
+      const { code, message } = toFleetError(error)
+      const text = `an order about data was refused: ${message}`
+      audit.note({ kind: 'data-refused', subject: 'data', by: caller ?? '', text, detail: { code }, outsider: true })
+      throw error
+    }
+    return run.carryOut()
+  }
+
   /** Validates a run order. Throws unless this host may execute the order now. */
   function validate(order: Statement<RunOrder>, caller: PublicKey | undefined): AcceptedRun {
-    const { app, group, image, notAfter } = order.body
+    const { app, group, image } = order.body
     if (order.body.node !== network.self || group !== node.labels().group)
       throw new FleetError('refused', 'cannot run the one-off command: it is addressed to a different host or group')
     const driver = layers.drivers.get(app)
@@ -94,15 +141,8 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
         'refused',
         `cannot run a one-off command: layer ${app} on this host is not running an app deployed with "fleetctl deploy"`,
       )
-    assertNotFromTheFuture(order, wallClock())
-    if (latest() > notAfter)
-      throw new FleetError(
-        'refused',
-        `cannot run the one-off command: the signed request expired on ${new Date(notAfter).toISOString()}; check the clocks, or sign it again`,
-      )
-    const consent = consents.current()
-    if (consent !== null && (consent.until <= latest() || consent.plan !== null))
-      throw new FleetError('refused', `group ${group} is protected; an operator must first run: ${consent.ask}`)
+    assertFresh(order, 'run the one-off command')
+    assertConsent()
     return {
       tasks: driver.tasks,
       assertStillAllowed: () => assertMaySignRun(trust.demand().policy, caller!, order.body, manifest),
@@ -173,7 +213,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       return void stream.destroy()
     }
     sessions.push(peer)
-    serveSession(stream, dataDir.key, start)
+    serveSession(stream, dataDir.key, start, startData)
       .catch(error => log.debug({ err: error, peer }, 'the session of a one-off command ended unexpectedly'))
       .finally(() => sessions.splice(sessions.indexOf(peer), 1))
   }

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import type { Duplex, Readable } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import {
+  type DataResult,
   FleetError,
   type KeyPair,
   type PublicKey,
@@ -23,7 +24,9 @@ import {
 } from '../../../protocol/rollouts/run-session.ts'
 import { loadTls } from '../../base/lazy-tls.ts'
 import { pause } from '../../base/time-limit.ts'
+import type { DataClient } from '../../data/index.ts'
 import type { Task, TaskStreams, Terminal } from '../../host/drivers/index.ts'
+import { serveData } from './data-session.ts'
 
 /** The time limit for the TLS handshake and the client's first request. */
 const START_TIMEOUT_MS = 15_000
@@ -43,10 +46,18 @@ export type StartCommand = (
   terminal: Terminal | undefined,
 ) => Promise<Task & TaskStreams>
 
+/** Validates a signed `fleetctl data` order, and carries it out. */
+export type StartData = (order: Uint8Array, caller: PublicKey | undefined, client: DataClient) => Promise<DataResult>
+
 type Send = (reply: RunReply) => Promise<void>
 
-/** The host's end of one session of `fleetctl run`. The command is stopped when the stream closes. */
-export async function serveSession(stream: Duplex, key: KeyPair, start: StartCommand): Promise<void> {
+/** The host's end of one session. A command of `fleetctl run` is stopped when the stream closes. */
+export async function serveSession(
+  stream: Duplex,
+  key: KeyPair,
+  start: StartCommand,
+  startData: StartData,
+): Promise<void> {
   const closed = new AbortController()
   const { signal } = closed
   stream.once('close', () => closed.abort())
@@ -67,6 +78,10 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
       RUN_HEARTBEAT_MS,
     )
     const run = async (): Promise<RunReply> => {
+      if (first?.type === 'start-data') {
+        const caller = provenKey(first.proof, socket)
+        return serveData(client => startData(first.order, caller, client), { key: first.key, requests, send }, closed)
+      }
       if (first?.type !== 'start')
         throw new FleetError(
           'corrupt',
@@ -83,7 +98,7 @@ export async function serveSession(stream: Duplex, key: KeyPair, start: StartCom
       ({ done }) => done && closed.abort(),
       () => closed.abort(),
     )
-    await (last.type === 'ended' ? signal.aborted || once(signal, 'abort') : pause(LINGER_MS, signal))
+    await (last.type !== 'problem' ? signal.aborted || once(signal, 'abort') : pause(LINGER_MS, signal))
   } finally {
     clearTimeout(late)
     clearInterval(heartbeat)

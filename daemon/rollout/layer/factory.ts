@@ -56,6 +56,7 @@ export interface LayerFactoryInit {
   readonly images: Images
   readonly shared: EvidenceSources & { readonly services: Pick<Services, 'quiesce'> }
   readonly programHost: ProgramHost
+  readonly appData: LayerInit['appData']
   readonly consents: Consents
   readonly hostLock: HostLock
   readonly downtime: Downtime
@@ -133,6 +134,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       members,
       evidence: createLayerEvidence(shared, entry, images.labelOf),
       dataGate: createDataGate(node, name, driver, init.programHost),
+      appData: layerConfig === undefined ? init.appData : undefined,
       consents,
       intents,
       hostLock,

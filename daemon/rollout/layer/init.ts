@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import type { Digest, Health, LayerState, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type { AppState, HostLabels, Intent, LedgerValue, ReplacementStrategy } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { AppData } from '../../data/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock, LockMode } from '../host-lock.ts'
@@ -30,6 +31,7 @@ export interface LayerInit {
   readonly members: LayerMembers
   readonly evidence: LayerEvidence
   readonly dataGate?: DataGate
+  readonly appData?: Pick<AppData, 'rollouts' | 'statuses' | 'problems'> | undefined
   readonly consents: Pick<Consents, 'current'>
   readonly intents: IntentStore
   readonly hostLock: HostLock

@@ -116,6 +116,8 @@ export function createStaging(
         // Unpack now, unless that succeeded during the fetch. A failure of that early attempt is reported only if this
         // attempt fails too.
         if ((await mine.early) !== true) await fill(image, either)
+        step = 'prepare for'
+        if (plan?.body.image === image) await init.appData?.rollouts.staged(plan, either)
         const startsFirst = await driver.overlap?.isPossible(image)
         audit.staged(image)
         parts.progress.blocked(undefined)

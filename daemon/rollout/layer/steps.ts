@@ -10,6 +10,7 @@ import {
 import { timeLimit } from '../../base/time-limit.ts'
 import { type Activation, createActivation, forced } from './activate.ts'
 import { createLayerAudit, type LayerAudit } from './audit.ts'
+import { withDataSteps } from './data-steps.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 import { createLayerLedger } from './ledger.ts'
 import { createLayerProgress, type LayerProgress } from './progress.ts'
@@ -92,15 +93,15 @@ export function createLayerSteps(
       case 'persist-intent':
         return persist(step.intent)
       case 'drain':
-        return ofUpdate().drain(step.image, token)
+        return withDataSteps(init, shared, ofUpdate()).drain(step.image, token)
       case 'undrain':
-        return ofUpdate().undrain()
+        return withDataSteps(init, shared, ofUpdate()).undrain()
       case 'reread':
         // Move the replicas away before the drain, which withdraws all of the host's services.
         if (stage === 'handing-over' && init.strategy.afterSuccess === 'retiring') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
-        return ofUpdate().flip(step.image, step.actBy)
+        return withDataSteps(init, shared, ofUpdate()).flip(step.image, step.actBy)
       case 'remove':
         return activation.remove(step.reason)
       case 'confirm':

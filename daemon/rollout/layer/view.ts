@@ -77,6 +77,7 @@ export function createLayerView(
     status() {
       const digest = driver.current().digest ?? null
       const data = driver.data?.report()
+      const snapshots = init.appData?.statuses().get(layer)
       const { changed, completed } = driver.settings()
       return {
         layer,
@@ -90,6 +91,7 @@ export function createLayerView(
         ...(driver.system?.isRestorable === true ? { restorable: true } : {}),
         ...(changed ? { settingsChanged: true } : {}),
         ...(data === undefined ? {} : { data }),
+        ...(snapshots && { snapshots }),
         ...(completed && { completed }),
       }
     },
@@ -110,7 +112,7 @@ export function createLayerView(
       const service = driver.settings().services.find(({ health }) => health === 'failing')
       return service && `its service ${service.name} fails its own checks: ${service.reason}`
     },
-    warnings: async () => (await driver.warnings?.()) ?? [],
+    warnings: async () => [...((await driver.warnings?.()) ?? []), ...(init.appData?.problems(layer) ?? [])],
     dataLoss: async () => driver.data?.loss(),
     idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,

@@ -2,6 +2,7 @@
 import { MAX_ENVIRONMENTS } from '../../../cli/apps/file/environments.ts'
 import { deployFileSchema, NEVER_DROPPED } from '../../../cli/apps/file/file.ts'
 import { LIMITS, settings } from '../../../protocol/index.ts'
+import { DATA } from './data.ts'
 import { FILES } from './files.ts'
 import { describeKeys } from './from-zod.ts'
 import { ALIASES, COMPLETION, CONTAINER_OPTIONS, CONTAINER_RESOURCES } from './options.ts'
@@ -161,6 +162,11 @@ const FILE: Notes = {
   jobs: {
     text: `Up to ${LIMITS.jobs} scheduled commands. Each run starts on one of the app's hosts, and is not repeated if it fails. A name has at most 48 letters, digits, dashes and underscores.`,
     keys: JOB,
+  },
+  data: {
+    text: "Snapshots of the app's data, which need restic on its hosts. They are part of the release.",
+    default: 'no snapshots',
+    keys: DATA,
   },
   run: {
     text: `How the app is run and checked. These settings are part of the release, so a rollback restores them. They may take up to ${LIMITS.manifest / 1024} KiB.`,

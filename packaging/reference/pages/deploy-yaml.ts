@@ -5,7 +5,7 @@ import { type Key, keysIn } from '../keys/types.ts'
 import { code, fence, page, table } from '../markdown.ts'
 import { checksSection, example, keyNamed, keysExcept, keyTable, NOTATION } from './key-table.ts'
 
-const LATER_SECTIONS: readonly string[] = ['preDeploy', 'jobs', 'placement', 'rollout']
+const LATER_SECTIONS: readonly string[] = ['preDeploy', 'jobs', 'data', 'placement', 'rollout']
 
 const VARIABLES: Readonly<Record<(typeof settings.HOST_VARIABLES)[number] | 'FLEET_TAG_<TAG>', string>> = {
   FLEET_DATA: "The app's data directory on this host. It outlives every release, and an `undeploy` without `--purge`.",

@@ -133,6 +133,7 @@ test('on a healthy fleet, doctor finds no problems and summarizes each check', (
       'holders: no host is waiting for an unavailable image',
       'releases: none is deployed',
       'settings: no host needs a restart to apply changed run settings',
+      'snapshots: no app asks for snapshots',
       'names skipped: DNS resolution was not checked on alpha',
       'private-network: no app uses it',
       'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',

@@ -147,6 +147,8 @@ describe('a deployer key over TLS', () => {
       () => remote.stream('GET /v1/logs/:group/:app', { params: { ...web, app: 'billing' }, query: {} }, ignore),
       () => remote.stream('GET /v1/logs/:group/:app', { params: { group: 'db', app: 'shop' }, query: {} }, ignore),
       () => remote.call('GET /v1/jobs/:group/:app', { params: { ...web, app: 'billing' } }),
+      () => remote.call('GET /v1/data/:group', { params: { group: 'db' }, query: {} }),
+      () => remote.stream('POST /v1/data/:group/:app/verify', { params: { ...web, app: 'billing' } }, ignore),
       () => remote.call('GET /v1/apps', { query: { app: 'billing' } }),
       () => remote.call('GET /v1/rollouts/:group', { params: { group: 'db' } }),
     ]

@@ -1,4 +1,5 @@
 import type { Health, RunSettings } from '../../../../protocol/index.ts'
+import type { Pauses } from '../data/pause.ts'
 import type { ProgramState } from '../program-state.ts'
 import { type Checks, createChecks } from './checks.ts'
 import type { Check, CheckShell } from './health.ts'
@@ -12,6 +13,7 @@ export interface CheckPlan {
   readonly shell: CheckShell
   readonly checks: readonly Check[]
   readonly services?: RunSettings['services']
+  readonly pauses?: Pauses
   /** Returns an error message if a check passed because another process answered. Never rejects. */
   foreignAnswer?(check: Check): Promise<string | undefined>
   /** The same for a service's check. */
@@ -44,7 +46,7 @@ export class HealthMonitor {
     const plan = state === 'running' && this.checked === undefined ? this.program.checkPlan() : undefined
     if (plan !== undefined) {
       const start = (checks: readonly Check[], foreignAnswer: CheckPlan['foreignAnswer']): Checks => {
-        const started = createChecks(checks, this.onChange, foreignAnswer)
+        const started = createChecks(checks, this.onChange, foreignAnswer, plan.pauses)
         started.reset(plan.shell)
         return started
       }

@@ -146,7 +146,7 @@ export class AppData {
     return (await readFile(this.record, 'utf8').catch(() => undefined)) === String(uid)
   }
 
-  private forgetOwner(): Promise<void> {
+  forgetOwner(): Promise<void> {
     return rm(this.record, { force: true })
   }
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { type Digest, FleetError, type RunSettings, settings, sha256 } from '../../../../protocol/index.ts'
 import type { Check, CheckShell } from '../checks/health.ts'
 import type { DataOwners } from '../data/data-owners.ts'
+import type { Pausable } from '../data/pause.ts'
 import { isForwarded } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import type { Invocation } from '../process/program.ts'
@@ -27,6 +28,7 @@ import { limitProblem } from './limits.ts'
 import { checkSources, type Mount, planMounts } from './mounts.ts'
 import { nameFlags } from './name-flags.ts'
 import { assertCanJoinNetwork, ensureNetwork, networkFlags, pruneNetworks } from './networks.ts'
+import { pausableContainers } from './pausable.ts'
 import { assertConsent } from './powers.ts'
 import { ContainerProbes, START_CHECK } from './probes.ts'
 import { stopCommandOf } from './stop-command.ts'
@@ -219,6 +221,15 @@ export class ContainerRuntime implements Runtime {
 
   async isRunning(colour: Colour): Promise<boolean> {
     return (await inspect(await this.engine(), this.main[colour].name))?.State.Running === true
+  }
+
+  async pausable(): Promise<Pausable | undefined> {
+    return this.running.size === 0 ? undefined : pausableContainers(await this.engine(), [...this.running])
+  }
+
+  async forgetFiles(): Promise<void> {
+    await this.data.forgetOwner()
+    await this.storage.forgetFiles()
   }
 
   exitCause(colour: Colour = 'blue'): Promise<ExitCause | undefined> {

@@ -7,7 +7,12 @@ const addressesSchema = z.object({ IPAddress: z.string().optional(), GlobalIPv6A
 
 const containerSchema = z.object({
   Image: z.string(),
-  State: z.object({ Running: z.boolean(), Pid: z.number(), Health: healthSchema.nullish() }),
+  State: z.object({
+    Running: z.boolean(),
+    Paused: z.boolean().optional(),
+    Pid: z.number(),
+    Health: healthSchema.nullish(),
+  }),
   Mounts: z.array(z.object({ Type: z.string(), Source: z.string().default(''), Destination: z.string() })).nullish(),
   NetworkSettings: addressesSchema.extend({
     /** The published ports, by keys such as `80/tcp`. */

@@ -1,6 +1,6 @@
 // Gives the volumes and files of an app's containers their content, before the containers start.
 import { existsSync } from 'node:fs'
-import { mkdir, realpath } from 'node:fs/promises'
+import { mkdir, realpath, rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import pLimit from 'p-limit'
 import { type Digest, FleetError, type RunSettings, sha256 } from '../../../../protocol/index.ts'
@@ -118,6 +118,12 @@ export class AppStorage {
       }
     })
     return true
+  }
+
+  /** Makes the next start compare the project's files with those in the app's own volumes. */
+  forgetFiles(): Promise<void> {
+    this.applied = undefined
+    return rm(join(this.init.records, VOLUMES), { recursive: true, force: true })
   }
 
   private async fill(container: StorageUser, mount: Mount, keepsVersion: boolean): Promise<void> {

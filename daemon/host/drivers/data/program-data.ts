@@ -1,8 +1,14 @@
-import { FleetError, type LayerData } from '../../../../protocol/index.ts'
+import { join } from 'node:path'
+import { type Digest, FleetError, type LayerData } from '../../../../protocol/index.ts'
+import { PLAIN_FILES, readRecord } from '../../../base/state/index.ts'
 import type { DataSteps } from '../driver.ts'
+import { type DataHold, dataHoldSchema } from './control.ts'
 import { DataGuard, type DataGuardInit } from './data-guard.ts'
 import type { DataOwners } from './data-owners.ts'
 import { eraseData } from './disk.ts'
+import { AppPause, type Pausable } from './pause.ts'
+
+const HOLD_FILE = 'data-hold.json'
 
 export interface ProgramDataInit extends DataGuardInit {
   readonly layer: string
@@ -10,18 +16,39 @@ export interface ProgramDataInit extends DataGuardInit {
   readonly owners: DataOwners | undefined
   /** Called when the layer's report has changed. */
   onChange(): void
+  pausables(): Promise<readonly Pausable[]>
 }
 
-/** Lets a layer's program start only on its own data: not on another group's, and not on none if it had some. */
+/**
+ * Lets a layer's program start only on its own data: not on another group's, not on none if it had some, and not while
+ * that is being replaced.
+ */
 export class ProgramData implements DataSteps {
+  readonly pause: AppPause
+  held: DataHold | undefined
   private readonly guard: DataGuard
+  private readonly holdFile: string
 
   constructor(private readonly init: ProgramDataInit) {
     this.guard = new DataGuard(init)
+    this.pause = new AppPause(init.directory, init.pausables)
+    this.holdFile = join(init.directory, HOLD_FILE)
   }
 
-  load(): Promise<void> {
-    return this.guard.load()
+  async load(): Promise<void> {
+    this.held = await readRecord(this.init.files ?? PLAIN_FILES, this.holdFile, dataHoldSchema)
+    await this.guard.load()
+  }
+
+  async hold(hold: DataHold): Promise<void> {
+    if (JSON.stringify(hold) !== JSON.stringify(this.held))
+      await (this.init.files ?? PLAIN_FILES).write(this.holdFile, JSON.stringify(hold))
+    this.held = hold
+  }
+
+  async release(): Promise<void> {
+    await (this.init.files ?? PLAIN_FILES).remove(this.holdFile)
+    this.held = undefined
   }
 
   report(): LayerData | undefined {
@@ -36,8 +63,11 @@ export class ProgramData implements DataSteps {
     )
   }
 
-  /** Call before the program or a one-off command starts. Throws `refused` if it must not. */
-  async prepare(): Promise<void> {
+  /** Call before a one-off command starts, or the program of `release`. Throws `refused` if it must not. */
+  async prepare(release?: Digest): Promise<void> {
+    await this.pause.ended
+    if (release !== undefined && this.held?.until === release) await this.release()
+    if (this.held !== undefined) throw new FleetError('refused', `held back because ${this.held.reason}`)
     const loss = await this.loss()
     if (loss !== undefined) throw new FleetError('refused', loss)
     await this.init.owners?.claim(this.init.layer)
@@ -50,7 +80,8 @@ export class ProgramData implements DataSteps {
   }
 
   async poll(): Promise<void> {
-    if (!(await this.guard.poll())) return
+    await this.pause.recover()
+    if (this.held !== undefined || !(await this.guard.poll())) return
     this.init.onChange()
     // FLEET_DATA did not exist yet when a new app's owner was recorded.
     await this.init.owners?.claim(this.init.layer)

@@ -78,6 +78,12 @@ export class StackData {
     return join(this.useOf(name, app), String(await directoryId(this.volume(name))))
   }
 
+  /** Makes the next start compare the project's files with those in a volume that was replaced. */
+  async forgetFiles(name: string): Promise<void> {
+    for (const file of namesIn(this.recordsOf(name)))
+      if (file.startsWith('project-')) await erase(join(this.recordsOf(name), file))
+  }
+
   /** Says what this host has of a volume that the app has used. */
   async inspect(name: string, app: string): Promise<LocalData> {
     if (existsSync(await this.notesOf(name, app))) return 'own'

@@ -12,6 +12,12 @@ const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
 /** Variables to unset for helpers, which never use TLS. Parsing extra CA certificates doubles Node's startup cost. */
 const UNUSED_VARIABLES = { NODE_EXTRA_CA_CERTS: undefined }
 
+export const helperCommand = (file: string): string[] => [
+  process.execPath,
+  ...NODE_FLAGS,
+  fileURLToPath(new URL(`${DIRECTORY}/${file}`, import.meta.url)),
+]
+
 /** Starts one of fleetd's helper programs, which keep running after the daemon exits. */
 export async function spawnHelper(
   file: string,
@@ -19,9 +25,8 @@ export async function spawnHelper(
   env: Readonly<Record<string, string>>,
   stdio: Stdio,
 ): Promise<ChildProcess> {
-  const program = fileURLToPath(new URL(`${DIRECTORY}/${file}`, import.meta.url))
   const spawn = await prepareSpawn({
-    command: [process.execPath, ...NODE_FLAGS, program, ...args],
+    command: [...helperCommand(file), ...args],
     env: { ...environmentWith({ ...NODE_VARIABLES, ...env }), ...UNUSED_VARIABLES },
     cwd: '/',
   })

@@ -139,7 +139,7 @@ export class Instance implements MonitoredProgram {
     // A service may be served by a proxy, but never on the instance's own port.
     const foreignServiceAnswer: typeof foreignAnswer = async check =>
       this.port !== undefined && endpointOf(check)?.port === this.port ? foreignAnswer(check) : undefined
-    return shell && { shell, checks: all, services, foreignAnswer, foreignServiceAnswer }
+    return shell && { shell, pauses: this.layer.data.pause, checks: all, services, foreignAnswer, foreignServiceAnswer }
   }
 
   /** Takes over the program that an earlier daemon left running, or else starts it. */
@@ -342,7 +342,7 @@ export class Instance implements MonitoredProgram {
     if (place === undefined || workload === undefined || runtime === undefined) return undefined
     const { stopSignal: signal = DEFAULT_STOP.signal, killMode: mode = DEFAULT_STOP.mode } = workload.run
     const invocation: ProgramSpec['invocation'] = async () => {
-      await data.prepare()
+      await data.prepare(place.digest)
       // Give the slot its own copies of hard-linked files if the program could modify them. That happens, for example,
       // if the layer was added to the host's configuration after the slot was staged.
       if (!(await workloads.isConfined(workload))) await context.slots.unshare(place.slot)

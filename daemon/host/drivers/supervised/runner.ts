@@ -15,7 +15,8 @@ import type { Pin } from '../slots/pinned-settings.ts'
 import type { Sharing } from '../slots/slot-writer.ts'
 import { type TaskSource, Tasks } from '../tasks/tasks.ts'
 import { DEFAULT_RUN, expandRun, isSameWorkload, type Workload } from '../workload.ts'
-import type { SupervisedInit } from './instance.ts'
+import { pausablesOf, SupervisedDataControl } from './data-control.ts'
+import type { LayerParts, SupervisedInit } from './instance.ts'
 import { Instances } from './instances.ts'
 import { Outcomes } from './outcomes.ts'
 import { Workloads } from './workloads.ts'
@@ -33,6 +34,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
   readonly tasks: Tasks | undefined
   readonly data: ProgramData
+  readonly dataControl: SupervisedDataControl | undefined
   readonly overlap: Instances
   readonly names: NameSteps | undefined
   private readonly outcomes: Outcomes
@@ -53,9 +55,10 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       data: init.host.dataDirectory(init.layer),
       owners: configured === undefined ? init.host.dataOwners : undefined,
       onChange: context.changed,
+      pausables: () => pausablesOf(parts, this.instances, this.tasks),
     })
     this.outcomes = new Outcomes(init)
-    const parts = {
+    const parts: LayerParts = {
       init,
       context,
       workloads: this.workloads,
@@ -69,6 +72,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     })
     this.overlap = this.instances
     this.tasks = configured === undefined ? new Tasks(init.directory, this.taskSource(), init.log) : undefined
+    this.dataControl = this.tasks && new SupervisedDataControl(parts, this.instances, this.tasks)
     this.names = this.tasks && {
       reserve: (image, signal) => this.reserveNames(image, signal),
       release: () => context.inTurn(() => this.releaseNames()),
@@ -254,7 +258,11 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   health(): HealthReport {
-    return this.instances.healthOf(this.instances.serving)
+    const { held } = this.data
+    const report = this.instances.healthOf(this.instances.serving)
+    return held === undefined || report.health === 'passing'
+      ? report
+      : { ...report, reason: `stopped because ${held.reason}` }
   }
 
   pids = async (): Promise<number[]> => {

@@ -9,7 +9,7 @@ import { bootId, isAlive, type ProcessIdentity } from '../../../base/state/index
 import { pause } from '../../../base/time-limit.ts'
 import { spawnHelper } from '../process/helper.ts'
 import { signalGroup } from '../process/process-group.ts'
-import { hasVariable, listProcesses, sendSignal } from '../process/process-table.ts'
+import { hasVariable, listProcesses, processInfo, sendSignal } from '../process/process-table.ts'
 import type { OneOff } from '../runtime.ts'
 import { ATTACHED_FDS, COMMAND_FILE, RESULT_FILE, TASK_VARIABLE } from './spec.ts'
 import type { TerminalSize } from './streams.ts'
@@ -88,4 +88,15 @@ export async function cleanUp(id: string, directory: string, record: TaskRecord,
   const result = (await readJson(directory, RESULT_FILE, runResultSchema)) ?? { outcome: 'lost', code: null }
   const cause = result.outcome === 'exited' && result.code !== 0 ? await oneOff.exitCause() : undefined
   return { ...result, outcome: cause ?? result.outcome }
+}
+
+/** Finds the processes that `cleanUp` would kill, unless they only belong to a container engine's client. */
+export async function processesOf(id: string, directory: string): Promise<number[]> {
+  if ((await readRecord(directory))?.runtime !== 'process') return []
+  const command = await readJson(directory, COMMAND_FILE, identity)
+  const found: number[] = []
+  for (const pid of listProcesses())
+    if ((command && processInfo(pid)?.group === command.pid) || (await hasVariable(pid, TASK_VARIABLE, id)))
+      found.push(pid)
+  return found
 }

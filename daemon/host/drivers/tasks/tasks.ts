@@ -16,6 +16,7 @@ import { type TerminalSize, withPipes, withTerminal } from './streams.ts'
 import {
   cleanUp,
   exitOf,
+  processesOf,
   RECORD_FILE,
   readRecord,
   startRunner,
@@ -64,6 +65,7 @@ export interface JobTask extends Task {
 }
 
 interface Entry extends Task {
+  readonly id: string
   readonly slot: string
   readonly run: LocalRun | undefined
 }
@@ -153,6 +155,11 @@ export class Tasks {
     return [...this.active].some(({ run }) => run?.job === PRE_DEPLOY)
   }
 
+  /** Lists the processes of the tasks that do not run in containers. */
+  async processes(): Promise<number[]> {
+    return (await Promise.all([...this.active].map(({ id }) => processesOf(id, join(this.root, id))))).flat()
+  }
+
   stopAll(): Promise<void> {
     return this.stop([...this.active])
   }
@@ -183,7 +190,7 @@ export class Tasks {
     const stopping = new AbortController()
     stopping.signal.addEventListener('abort', () => void stopRunner(record))
     const result = this.finish(id, record, oneOff, untilGone(record, this.released.signal), stopping.signal)
-    const task = this.track({ slot, run, result, stop: () => stopping.abort() })
+    const task = this.track({ id, slot, run, result, stop: () => stopping.abort() })
     if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
   }
 
@@ -197,7 +204,13 @@ export class Tasks {
         this.finish(id, record, oneOff, endOf(child, record, stopping.signal), stopping.signal),
       () => this.discard(id).then(() => NOT_STARTED),
     )
-    const task = this.track({ slot: release?.slot ?? '', run: request.job?.run, result, stop: () => stopping.abort() })
+    const task = this.track({
+      id,
+      slot: release?.slot ?? '',
+      run: request.job?.run,
+      result,
+      stop: () => stopping.abort(),
+    })
     return { task, started: launched.then(({ child }) => child) }
   }
 

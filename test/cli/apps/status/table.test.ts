@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { STATUS_COLUMNS } from '../../../../cli/apps/status/table.ts'
+import { statusColumns } from '../../../../cli/apps/status/table.ts'
 import { createPaint } from '../../../../cli/output/paint.ts'
 import { table } from '../../../../cli/output/table.ts'
 import type { AppHost, AppView, Digest, Health, NodeId } from '../../../../protocol/index.ts'
@@ -37,6 +37,6 @@ test.each([
   ['aborted', V1, ['v1', '1/3', '2/3', 'aborted while deploying v2']],
 ] as const)('shows the target version and the host counts in rollout phase %s', (phase, target, cells) => {
   const app: AppView = { ...SHOP, target, rollout: { generation: 2, phase, image: V2, reason: '' } }
-  const [, row] = table(STATUS_COLUMNS, [app], createPaint(false)).split('\n')
+  const [, row] = table(statusColumns([app]), [app], createPaint(false)).split('\n')
   expect(row!.split(/ {2,}/).slice(2)).toEqual(cells)
 })

@@ -1,3 +1,4 @@
+import { describeSnapshots } from '../../../../../protocol/api/snapshot-status.ts'
 import type { AppHost, AppView, Placement } from '../../../../../protocol/index.ts'
 import { Private } from '../access.tsx'
 import { Obstacles } from '../diagnosis.tsx'
@@ -117,6 +118,7 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
       )}
       {app.placement !== undefined && <Placed placement={app.placement} hosts={hosts} />}
       {app.data?.problem !== undefined && <p class="problem payload">{app.data.problem}</p>}
+      <Snapshots hosts={hosts} />
       {app.domains?.map(({ url, problem }) => (
         <p key={url} class={problem === null ? 'payload' : 'problem payload'}>
           {problem === null ? url : `${url}: ${problem}`}
@@ -133,6 +135,20 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
       )}
       {rollout !== null && <Obstacles rollout={rollout} />}
     </div>
+  )
+}
+
+function Snapshots({ hosts }: { hosts: readonly AppHost[] }) {
+  const all = hosts.flatMap(({ node, name, snapshots }) => (snapshots === undefined ? [] : { node, name, snapshots }))
+  const worstFirst = all.sort((a, b) => Number(!a.snapshots.problem) - Number(!b.snapshots.problem))
+  return (
+    <>
+      {worstFirst.slice(0, SHOWN.card).map(({ node, name, snapshots }) => (
+        <p key={node} class={snapshots.problem === undefined ? 'quiet payload' : 'problem payload'}>
+          {name}: {describeSnapshots(snapshots, Date.now())}
+        </p>
+      ))}
+    </>
   )
 }
 

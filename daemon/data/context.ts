@@ -1,0 +1,47 @@
+import type { Digest, Manifest, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import type { Amount } from '../../rollout/index.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { Driver, ProgramHost } from '../host/drivers/index.ts'
+import type { Secrets } from '../host/secrets/index.ts'
+import type { Throttles } from '../images/index.ts'
+import type { Network } from '../network/index.ts'
+
+/** What the group's ledger says, as far as this host knows. */
+export interface DataLedger {
+  /** Returns an app's plan of this generation, while its rollout is going forward. */
+  activePlan(app: string, generation: number, signal: AbortSignal): Promise<Statement<Plan> | undefined>
+  /** Whether the app is placed on a host. With `orHasData`, it is enough that it was, and has left data there. */
+  isPlaced(app: string, node: NodeId, orHasData?: true): Promise<boolean>
+  /** The release that the app's hosts should run. */
+  target(app: string, signal: AbortSignal): Promise<Manifest | undefined>
+}
+
+export interface DataLimits {
+  readonly minFree: Amount
+  /** In bytes a second. */
+  readonly uploadLimit?: number | undefined
+  readonly downloadLimit?: number | undefined
+}
+
+/** The rest of the daemon, as this folder sees it. */
+export interface DataContext {
+  readonly node: NodeContext
+  /** Also reaches members that are not neighbours. */
+  readonly network: Network
+  readonly hostName: string
+  readonly drivers: ReadonlyMap<string, Driver>
+  readonly host: Pick<ProgramHost, 'dataDirectory' | 'manifestOf' | 'releaseUsers'>
+  readonly secrets: Pick<Secrets, 'resolve' | 'stored' | 'mayHold' | 'redact'>
+  readonly throttles: Throttles
+  readonly ledger: DataLedger
+  /** Aborts when the daemon stops. */
+  readonly signal: AbortSignal
+  limits(): DataLimits
+  /** Asks other members if this host lacks it. */
+  manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
+  /** Lists the apps that every deployer of this one may deploy too. Undefined if it has no deployer. */
+  coDeployed(app: string, image: Digest | undefined): string[] | undefined
+  isUpdating(app: string): boolean
+  /** Call when the status of an app's snapshots has changed. */
+  onChange(): void
+}

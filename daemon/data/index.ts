@@ -1,0 +1,71 @@
+// The data of this host's apps: snapshots with restic, their copies on other hosts and offsite, restores, and tars.
+// It stops and pauses apps only through their drivers, never follows a link in their data, and never fills the disk.
+import { setMaxListeners } from 'node:events'
+import {
+  type DataOrder,
+  FleetError,
+  type PublicKey,
+  type Result,
+  type SnapshotStatus,
+  type Statement,
+} from '../../protocol/index.ts'
+import type { Workload } from '../host/drivers/index.ts'
+import type { DataContext } from './context.ts'
+import { listData, type Verification, verifyData } from './listing.ts'
+import { assertMayReach } from './offsite.ts'
+import { type DataClient, OrderRun } from './orders.ts'
+import { createParts } from './parts.ts'
+import { Holder } from './repositories/holder.ts'
+import { assertRestic } from './restic.ts'
+import { RolloutData } from './rollouts.ts'
+import { Upkeep } from './upkeep.ts'
+
+export type { DataLedger } from './context.ts'
+export type { DataClient } from './orders.ts'
+
+export interface AppData {
+  readonly rollouts: Pick<RolloutData, 'staged' | 'beforeSwitch' | 'restoreFor' | 'undo'>
+  /** Of the apps whose settings ask for snapshots. */
+  statuses(): ReadonlyMap<string, SnapshotStatus>
+  problems(app: string): string[]
+  /** Throws `refused` if this host cannot take the snapshots that a release asks for. */
+  verify(app: string, workload: Workload, signal: AbortSignal): Promise<void>
+  order(
+    order: Statement<DataOrder>,
+    caller: PublicKey,
+    client: DataClient,
+  ): Pick<OrderRun, 'assertAllowed' | 'carryOut'>
+  list(group: string, app: string | undefined, signal: AbortSignal): Promise<Result<'GET /v1/data/:group'>>
+  verifyCopies(group: string, app: string, how: Verification): Promise<Result<'POST /v1/data/:group/:app/verify'>>
+  /** Call once the layers have been added. */
+  start(): void
+  stop(): Promise<void>
+}
+
+export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<AppData> {
+  const stopping = new AbortController()
+  setMaxListeners(0, stopping.signal)
+  const context = { ...init, signal: stopping.signal }
+  const parts = createParts(context, () => upkeep.changed())
+  const upkeep = new Upkeep(parts)
+  await parts.store.load()
+  new Holder(context, parts.store, parts.peers, parts.operations).serve()
+  return {
+    rollouts: new RolloutData(parts),
+    statuses: () => upkeep.statuses,
+    problems: app => upkeep.problems(app),
+    async verify(app, { run: { data } }, signal) {
+      if (data !== undefined) await assertRestic(signal)
+      if (data?.offsite !== undefined) assertMayReach(context, app, data.offsite.repository)
+    },
+    order: (order, caller, client) => new OrderRun(parts, upkeep, order, caller, client),
+    list: (group, app, signal) => listData(parts, group, app, signal),
+    verifyCopies: (group, app, how) => verifyData(parts, group, app, how),
+    start: () => upkeep.start(),
+    async stop() {
+      upkeep.stop()
+      stopping.abort(new FleetError('unavailable', 'the daemon is stopping'))
+      await parts.operations.idle()
+    },
+  }
+}

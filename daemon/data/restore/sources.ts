@@ -1,0 +1,169 @@
+// Unpacks a snapshot beside an app's data, from this host's repository, from other hosts', or from an offsite one.
+import { lstat } from 'node:fs/promises'
+import { join } from 'node:path'
+import {
+  type Catalog,
+  type Digest,
+  FleetError,
+  type NodeId,
+  type SnapshotSource,
+  type Statement,
+  sha256,
+} from '../../../protocol/index.ts'
+import { keyFromShares } from '../../../rollout/index.ts'
+import { NOTES } from '../capture.ts'
+import type { DataContext } from '../context.ts'
+import { withCopier } from '../copy/copier.ts'
+import type { DataSet } from '../data-set.ts'
+import { offsiteAddress, withOffsite } from '../offsite.ts'
+import type { Operation } from '../operations.ts'
+import type { DataPeers, Located } from '../repositories/peers.ts'
+import { repair, takeCatalog } from '../repositories/repair.ts'
+import type { Repository } from '../repositories/repository.ts'
+import type { RepositoryStore } from '../repositories/store.ts'
+import { GET_KEY } from '../repositories/wire.ts'
+import { assertRestic, inspectSnapshot, localRepository, type ResticRepository, restoreSnapshot } from '../restic.ts'
+import { assertRoom, whileThereIsRoom } from '../room.ts'
+import { DUMP } from '../snapshots.ts'
+
+type FleetSource = Extract<SnapshotSource, { type: 'fleet' }>
+
+export interface SourceAccess {
+  /** Throws unless those who ask for the snapshot may read a repository with this catalog. */
+  assertMayRead(catalog: Catalog): void
+  /** The signed order, for which other hosts give out the key. */
+  readonly order: Uint8Array | null
+  readonly key: Uint8Array | null
+  /** Whether operators ask, so that setuid files are kept. */
+  readonly isTrusted: boolean
+}
+
+export interface Unpacking {
+  readonly set: DataSet
+  /** An empty directory below the set's `work`. */
+  readonly target: string
+  readonly operation: Operation
+}
+
+export const isDump = async (unpacked: string): Promise<boolean> =>
+  (await lstat(join(unpacked, DUMP)).catch(() => undefined))?.isFile() === true
+
+export class Sources {
+  constructor(
+    private readonly context: DataContext,
+    private readonly store: RepositoryStore,
+    private readonly peers: DataPeers,
+  ) {}
+
+  /** Undefined unless this host has the repository. */
+  catalogOf({ repository }: FleetSource): Catalog | undefined {
+    return this.store.get(repository)?.catalog
+  }
+
+  /** Throws if the snapshot is damaged or does not fit. */
+  async unpack(source: SnapshotSource, access: SourceAccess, unpacking: Unpacking): Promise<void> {
+    const { set, target, operation } = unpacking
+    const { signal } = operation
+    await assertRestic(signal)
+    if (source.type === 'offsite') {
+      const address = offsiteAddress(this.context, set, source.repository)
+      await withOffsite(this.context, { set, address, signal }, offsite =>
+        this.restore(offsite, source.snapshot, undefined, unpacking),
+      )
+    } else {
+      const { repository, key } = await this.fetch(source, access, operation)
+      const isOwn = this.store.isOwn(repository)
+      const bytes = repository.catalog.snapshots.find(({ id }) => id === source.snapshot)?.bytes
+      await repository.withClone(clone =>
+        this.restore(localRepository(clone, key, set.work), source.snapshot, { bytes: bytes ?? 0, isOwn }, unpacking),
+      )
+    }
+    const isTrusted = access.isTrusted || source.type === 'fleet'
+    const job = { type: 'finish', path: target, notes: join(target, NOTES), isTrusted } as const
+    await withCopier(this.context, job, signal, copier => copier.pass())
+  }
+
+  private async restore(
+    from: ResticRepository,
+    id: Digest,
+    known: { readonly bytes: number; readonly isOwn: boolean } | undefined,
+    { set, target, operation: { signal: outer, report } }: Unpacking,
+  ): Promise<void> {
+    report({ step: 'reading the snapshot' })
+    // The listed size counts the holes of sparse files, so it is only a guide for the progress.
+    const listed = known?.isOwn ? known.bytes : await inspectSnapshot(from, id, outer)
+    await assertRoom(this.context, target, known?.bytes ?? 0)
+    const totalBytes = known?.bytes ?? listed
+    const onUse = (bytes: number): void =>
+      report({ step: 'unpacking the snapshot', bytes: Math.min(bytes, totalBytes), totalBytes })
+    await whileThereIsRoom(this.context, { path: target, signal: outer, onUse }, signal =>
+      restoreSnapshot(from, id, { target, work: set.work, signal }),
+    )
+  }
+
+  /** Gives this host the repository with the snapshot, and finds its key. */
+  private async fetch(
+    source: FleetSource,
+    access: SourceAccess,
+    operation: Operation,
+  ): Promise<{ repository: Repository; key: Uint8Array }> {
+    const { context, store, peers } = this
+    const { signal, report } = operation
+    const lists = (statement: Statement<Catalog> | undefined): boolean =>
+      statement?.body.snapshots.some(({ id }) => id === source.snapshot) === true
+    const local = store.get(source.repository)
+    const isHere = local?.hasFiles === true && lists(local.statement)
+    let located: Promise<Located> | undefined
+    const locate = (): Promise<Located> => (located ??= peers.locate(source, signal))
+    let statement = isHere ? local.statement : undefined
+    for (const { node } of isHere ? [] : (await locate()).holders.filter(({ isWhole }) => isWhole))
+      if (!lists(statement)) statement = await peers.catalogFrom(node, source.repository, signal)
+    if (statement === undefined || !lists(statement))
+      throw new FleetError(
+        'not-found',
+        `no host that is up has snapshot ${source.snapshot.slice(0, 8)}; see "fleetctl data list ${source.app}"`,
+      )
+    access.assertMayRead(statement.body)
+    const key = await this.findKey(statement.body, access, locate, signal)
+    const repository = await store.ensure(source.repository)
+    if (!isHere) {
+      const from = (await locate()).holders.map(({ node }) => node).filter(node => node !== context.network.self)
+      const onProgress = (bytes: number, totalBytes: number): void =>
+        report({ step: 'fetching the snapshots', bytes, totalBytes })
+      await takeCatalog(context, { repository, from, signal, onProgress }, statement)
+    }
+    report({ step: 'checking the snapshots' })
+    // What is still damaged afterwards may not be part of this snapshot, and restic notices if it is.
+    await repair(context, peers, repository, { signal, isFull: isHere })
+    return { repository, key }
+  }
+
+  private async findKey(
+    catalog: Catalog,
+    access: SourceAccess,
+    locate: () => Promise<Located>,
+    signal: AbortSignal,
+  ): Promise<Uint8Array> {
+    const { repository, keyDigest, app } = catalog
+    const fits = (key: Uint8Array | null | undefined): key is Uint8Array => key != null && sha256(key) === keyDigest
+    const atHand = [access.key, await this.store.get(repository)?.read('key')].find(fits)
+    if (atHand !== undefined) return atHand
+    const shares = new Map<NodeId, Uint8Array>()
+    let refusal = 'too few of the hosts that have a share of it are up'
+    for (const { node } of (await locate()).holders) {
+      const answer = await this.peers
+        .ask(node, GET_KEY, { repository, order: access.order }, signal)
+        .catch((error: Error) => {
+          refusal = error.message
+          return undefined
+        })
+      if (answer?.share) shares.set(node, answer.share)
+      const key = [answer?.key, keyFromShares(shares, keyDigest)].find(fits)
+      if (key !== undefined) return key
+    }
+    throw new FleetError(
+      'unavailable',
+      `cannot get the key to the snapshots of ${app}: ${refusal}; an operator's key can supply it, with "fleetctl data restore"`,
+    )
+  }
+}

@@ -1,0 +1,32 @@
+import * as z from 'zod'
+import { fields } from '../../../../protocol/index.ts'
+import type { Shell } from '../../../base/command.ts'
+import type { Workload } from '../workload.ts'
+
+/** Keeps an app's program, jobs and commands from starting. It outlasts the daemon. */
+export const dataHoldSchema = z.object({
+  /** For the operator, such as "its data is being restored". */
+  reason: z.string(),
+  /** The release that the data is meant for. Its start ends the hold. */
+  until: fields.digest.optional(),
+})
+export type DataHold = z.infer<typeof dataHoldSchema>
+
+/** Lets the daemon copy or replace an app's data while nothing writes to it. */
+export interface DataControl {
+  /** The current release's settings. Undefined if the app is not on this host. */
+  workload(): Workload | undefined
+  /** The paths outside FLEET_DATA that the app may keep data in: those of the host, and its stack's volumes. */
+  volumes(): string[]
+  /** The environment for a command beside the running program. Undefined if that does not run. */
+  shell(): Shell | undefined
+  /** Pauses all that the app runs. The signal aborts after `limitMs`, when the app goes on. */
+  whilePaused<T>(limitMs: number, work: (limit: AbortSignal) => Promise<T>): Promise<T>
+  /** Stops all that the app runs. Throws `conflict` while two of its releases run. */
+  hold(hold: DataHold): Promise<void>
+  heldFor(): DataHold | undefined
+  /** Call during a hold, when other files have been put in place. */
+  replaced(): Promise<void>
+  /** Ends any hold, and starts the program. */
+  release(): Promise<void>
+}
