@@ -14,6 +14,7 @@ const ALL = [
   'swarm',
   'delta',
   'deploy',
+  'data',
   'oci',
   'network',
   'sim',

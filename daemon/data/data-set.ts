@@ -17,7 +17,6 @@ export interface DataApp {
   readonly path: string
   /** Maps the names of the stack's volumes that it mounts to their paths. */
   readonly volumes: ReadonlyMap<string, string>
-  readonly hostPaths: readonly string[]
 }
 
 /** The apps of this host that share volumes, or one that shares none. Their data is copied and restored as a whole. */
@@ -45,10 +44,13 @@ function appOf({ host }: DataContext, name: string, driver: Driver): DataApp[] {
   const [path, { stack }] = [host.dataDirectory(name), workload.run]
   const isShared = (volume: string): boolean =>
     stack !== undefined && dirname(volume) === StackData.beside(path, stack).volumes
-  const mounted = control.volumes()
-  const volumes = new Map(mounted.filter(isShared).map(volume => [basename(volume), volume]))
-  const hostPaths = mounted.filter(volume => !isShared(volume))
-  return [{ name, driver, control, workload, image, manifest: host.manifestOf(image), path, volumes, hostPaths }]
+  const volumes = new Map(
+    control
+      .volumes()
+      .filter(isShared)
+      .map(volume => [basename(volume), volume]),
+  )
+  return [{ name, driver, control, workload, image, manifest: host.manifestOf(image), path, volumes }]
 }
 
 const shareVolume = (a: DataApp, b: DataApp): boolean =>

@@ -8,6 +8,7 @@ import {
   type Result,
   type SnapshotStatus,
   type Statement,
+  settings,
 } from '../../protocol/index.ts'
 import type { Workload } from '../host/drivers/index.ts'
 import type { DataContext } from './context.ts'
@@ -28,8 +29,8 @@ export interface AppData {
   /** Of the apps whose settings ask for snapshots. */
   statuses(): ReadonlyMap<string, SnapshotStatus>
   problems(app: string): string[]
-  /** Throws `refused` if this host cannot take the snapshots that a release asks for. */
-  verify(app: string, workload: Workload, signal: AbortSignal): Promise<void>
+  /** Throws `refused` if this host cannot take the snapshots that a release asks for. Returns warnings. */
+  verify(app: string, workload: Workload, signal: AbortSignal): Promise<string[]>
   order(
     order: Statement<DataOrder>,
     caller: PublicKey,
@@ -54,9 +55,15 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
     rollouts: new RolloutData(parts),
     statuses: () => upkeep.statuses,
     problems: app => upkeep.problems(app),
-    async verify(app, { run: { data } }, signal) {
-      if (data !== undefined) await assertRestic(signal)
-      if (data?.offsite !== undefined) assertMayReach(context, app, data.offsite.repository)
+    async verify(app, { run: { data, volumes } }, signal) {
+      if (data === undefined) return []
+      await assertRestic(signal)
+      if (data.offsite !== undefined) assertMayReach(context, app, data.offsite.repository)
+      const isLeftOut = (volume: string): boolean =>
+        /^\//.test(settings.splitVolume(volume).source ?? '') && !settings.splitVolume(volume).options.includes('ro')
+      return (data.dump === undefined ? volumes.filter(isLeftOut).slice(0, 3) : []).map(
+        volume => `snapshots leave out the host path in ${volume}; use a named volume for data`,
+      )
     },
     order: (order, caller, client) => new OrderRun(parts, upkeep, order, caller, client),
     list: (group, app, signal) => listData(parts, group, app, signal),

@@ -198,7 +198,8 @@ export class OrderRun {
     this.client.report({ step: 'copying it to other hosts' })
     const holders = await this.upkeep.untilCopied(repository, snapshot, signal)
     const copies = holders.flatMap(holder => node.directory.find(holder)?.name ?? []).slice(0, LIMITS.snapshotCopies)
-    return { snapshot, copies: copies.sort(), warnings: this.upkeep.copyProblems(repository) }
+    const latest = repository.catalog.snapshots.find(({ id }) => id === snapshot.id) ?? snapshot
+    return { snapshot: latest, copies: copies.sort(), warnings: this.upkeep.copyProblems(repository) }
   }
 
   private async export({ source }: Action<'export'>, set: DataSet, operation: Operation): Promise<DataResult> {

@@ -31,6 +31,10 @@ export class Snapshots {
 
   /** The caller runs this as an operation on the set. */
   async take(set: DataSet, purpose: Purpose, operation: Operation): Promise<Taken> {
+    this.context.node.log.debug(
+      { layer: set.lead.name, event: 'snapshot-begin' },
+      `taking a snapshot of ${set.lead.name}`,
+    )
     try {
       for (const { driver } of set.apps) {
         // A snapshot of nothing would push out the good ones.

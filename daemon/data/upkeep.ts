@@ -4,6 +4,7 @@ import { basename, join } from 'node:path'
 import {
   backoffMs,
   FleetError,
+  LIMITS,
   type Millis,
   type NodeId,
   type Snapshot,
@@ -73,21 +74,29 @@ export class Upkeep {
     const ofChores = [
       `snapshot ${set?.lead.name}`,
       `recover ${set?.lead.name}`,
-      ...['offsite', 'check', 'prune'].map(kind => `${kind} ${repository?.id}`),
+      ...['check', 'prune'].map(kind => `${kind} ${repository?.id}`),
     ]
-    const ofCopies =
-      repository && this.statuses.get(app)?.problem === 'too-few-copies' ? this.copyProblems(repository) : []
+    const ofCopies = repository === undefined ? [] : this.copyProblems(repository)
     return [...ofChores.flatMap(key => this.chores.get(key)?.problem ?? []), ...ofCopies]
   }
 
   copyProblems(repository: Repository): string[] {
-    return this.copies.get(repository)?.problems() ?? []
+    const offsite = this.chores.get(`offsite ${repository.id}`)?.problem?.slice(0, LIMITS.reason)
+    return [...(this.copies.get(repository)?.problems() ?? []), ...(offsite === undefined ? [] : [offsite])]
   }
 
-  /** Resolves to the other hosts that have a snapshot, once all that are to hold it have answered. */
+  /** Resolves to the other hosts that have a snapshot, once they and the offsite repository have answered. */
   async untilCopied(repository: Repository, snapshot: Snapshot, signal: AbortSignal): Promise<NodeId[]> {
-    const copies = await this.updateCopies(repository)
-    while (!copies.isSettled() && !signal.aborted) await pause(50, signal)
+    const [copies, began] = [await this.updateCopies(repository), wallClock()]
+    const offsite = (): Chore | undefined => this.chores.get(`offsite ${repository.id}`)
+    Object.assign(offsite() ?? {}, { notBefore: 0 })
+    const awaitsOffsite = (): boolean =>
+      this.parts.sets
+        .recent()
+        .some(({ lead, settings }) => lead.name === repository.catalog.app && settings?.offsite) &&
+      repository.catalog.snapshots.some(({ id, isOffsite }) => id === snapshot.id && !isOffsite) &&
+      (offsite()?.failures?.at ?? 0) < began
+    while ((!copies.isSettled() || awaitsOffsite()) && !signal.aborted) await pause(50, signal)
     return copies.holdersOf(snapshot)
   }
 

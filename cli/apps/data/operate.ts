@@ -119,7 +119,8 @@ function describeResult(
   const id = snapshot && shortId(snapshot.id)
   if (action.type === 'snapshot') {
     const paused = snapshot!.kind === 'files' ? `, paused for ${span(snapshot!.pauseMs)}` : ''
-    const where = copies.length === 0 ? 'no other host has a copy' : `copied to ${listed(copies)}`
+    const places = [...copies, ...(snapshot!.isOffsite ? ['the offsite repository'] : [])]
+    const where = places.length === 0 ? 'no other host has a copy' : `copied to ${listed(places)}`
     return `took snapshot ${id} of ${app} on ${host} (${size(snapshot!.bytes)}${paused}); ${where}`
   }
   if (action.type === 'delete-snapshot') return `deleted snapshot ${shortId(action.snapshot)} of ${app}`

@@ -19,6 +19,8 @@ import { isDump, type Unpacking } from './sources.ts'
 
 const EXACTLY = ['--numeric-owner', '--sparse', '--acls', '--xattrs', '--xattrs-include=user.*']
 const BLOCK_BYTES = 512
+/** A mode that no tar gives its top directory. */
+const UNLISTED_MODE = 0o1701
 
 /** Yields a tar of one app's part of a staging directory or an unpacked snapshot. A dump is yielded as it is. */
 export async function* tarOf(app: DataApp, set: DataSet, copy: string, signal: AbortSignal): AsyncGenerator<Buffer> {
@@ -60,6 +62,18 @@ async function assertWhole(path: string): Promise<void> {
   }
 }
 
+/** A tar need not list its top directory. It then gets the owner of the files, from whom the app takes them over. */
+async function settleTop(top: string, replaced: string, isFleetData: boolean): Promise<void> {
+  const [first] = await readdir(top, 'buffer')
+  if (first === undefined) throw new FleetError('bad-input', 'the tar holds no files')
+  const isListed = ((await lstat(top)).mode & 0o7777) !== UNLISTED_MODE
+  const { uid, gid } = await lstat(Buffer.concat([Buffer.from(`${top}/`), first]))
+  if (!isListed && isRoot()) await lchown(top, uid, gid)
+  // Other users must not get into FLEET_DATA because the tar was made from an open directory.
+  if (!isListed || isFleetData)
+    await chmod(top, ((await lstat(replaced).catch(() => undefined))?.mode ?? 0o700) & 0o777)
+}
+
 /** Receives a tar and unpacks it. GNU tar refuses `..` in a name, and makes links that lead out only at the end. */
 export async function unpackTar(
   context: DataContext,
@@ -80,10 +94,7 @@ export async function unpackTar(
     }
   }
   const [file, top] = [join(set.work, 'import.tar'), await makeDirectory(join(target, 'apps', app.name))]
-  // A tar need not list its top directory.
-  const present = await lstat(own ?? to).catch(() => undefined)
-  if (present !== undefined && isRoot()) await lchown(top, present.uid, present.gid)
-  if (present !== undefined) await chmod(top, present.mode & 0o777)
+  await chmod(top, UNLISTED_MODE)
   let bytes = 0
   const count = async function* (pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
     for await (const piece of pieces) {
@@ -110,9 +121,7 @@ export async function unpackTar(
     await runUnpacker({ name: 'tar', command, signal }, set.work)
   })
   await rm(file)
-  if ((await readdir(top)).length === 0) throw new FleetError('bad-input', 'the tar holds no files')
-  // Other users must not get into the data because the tar was made from an open directory.
-  if (volume === null) await chmod(top, (present?.mode ?? 0o700) & 0o777)
+  await settleTop(top, own ?? to, volume === null)
   const job = { type: 'finish', path: target, notes: join(target, 'none'), isTrusted } as const
   await withCopier(context, job, outer, copier => copier.pass())
   if (volume !== null) return { replacements: [{ from: top, to: own ?? to }], unchanged: [] }

@@ -69,7 +69,7 @@ export function createPreflight(
     if (kindOfNetwork === 'private') verifyGroup('network: private', 'joinsPrivateNetwork')
     if (domains ?? ingress) verifyGroup(domains ? 'domains' : 'ingress', 'servesDomains')
     await runtimes.verify(workload)
-    await init.data.verify(layer, workload, signal)
+    const ofData = await init.data.verify(layer, workload, signal)
     const foreignData = await host.dataOwners?.conflict(layer)
     if (foreignData !== undefined) refuse(foreignData)
     const conflict = await portConflict(workload, { layers: others, configured: config.layers, host })
@@ -82,7 +82,12 @@ export function createPreflight(
     const notes = isIgnored
       ? [`fleetd is not running as root, so the program runs as fleetd's user and not as ${user}`]
       : []
-    return [...notes, ...(await verifyOrder(layer, release, workload)), ...(await runtimes.warnings(workload))]
+    return [
+      ...notes,
+      ...ofData,
+      ...(await verifyOrder(layer, release, workload)),
+      ...(await runtimes.warnings(workload)),
+    ]
   }
 
   async function verifyOrder(layer: string, release: Release, { run, runtime }: Workload): Promise<string[]> {

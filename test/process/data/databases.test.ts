@@ -4,7 +4,18 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
-import { BALANCED, dataOf, deployScript, POSTGRES, RARELY, sh, snapshotsOf, succeeds, takeSnapshot, testPostgres } from './support.ts'
+import {
+  BALANCED,
+  dataOf,
+  deployScript,
+  POSTGRES,
+  RARELY,
+  sh,
+  snapshotsOf,
+  succeeds,
+  takeSnapshot,
+  testPostgres,
+} from './support.ts'
 
 const SNAPSHOTS = FULL ? 20 : 2
 
@@ -17,87 +28,96 @@ sqlite3 db "pragma journal_mode=wal; create table if not exists log(amount, fill
   sleep 0.005
 done; } | sqlite3 db`
 
-describe.skipIf(lacks('restic', 'sqlite3', `${POSTGRES}/pgbench`))('snapshots of databases', { timeout: 900_000 }, () => {
-  let box: Sandbox
-  let hosts: [Daemon, ...Daemon[]]
-  let db: Awaited<ReturnType<typeof testPostgres>>
-  beforeAll(async () => {
-    box = await sandbox()
-    hosts = await webFleet(box, 2)
-    db = await testPostgres(box, 'db', 1)
-    expectExit(await db.deploy(hosts[0], { data: RARELY }, '--version', 'v1'), 0)
-    await db.fill()
-    await db.sql('create extension amcheck')
-  }, 120_000)
-  afterAll(() => box.close())
+describe.skipIf(lacks('restic', 'sqlite3', `${POSTGRES}/pgbench`))(
+  'snapshots of databases',
+  { timeout: 900_000 },
+  () => {
+    let box: Sandbox
+    let hosts: [Daemon, ...Daemon[]]
+    let db: Awaited<ReturnType<typeof testPostgres>>
+    beforeAll(async () => {
+      box = await sandbox()
+      hosts = await webFleet(box, 2)
+      db = await testPostgres(box, 'db', 1)
+      expectExit(await db.deploy(hosts[0], { data: RARELY }, '--version', 'v1'), 0)
+      await db.fill()
+      await db.sql('create extension amcheck')
+    }, 120_000)
+    afterAll(() => box.close())
 
-  const ctl = (...args: string[]) => succeeds(hosts[0], ...args)
+    const ctl = (...args: string[]) => succeeds(hosts[0], ...args)
 
-  test('each snapshot of PostgreSQL under pgbench restores, with every write that was acknowledged before it', async () => {
-    await db.sql('create table marks (mark int primary key)')
-    const ids = await db.underLoad(async () => {
-      const taken: string[] = []
-      for (let mark = 0; mark < SNAPSHOTS; mark++) {
-        await db.sql(`insert into marks values (${mark})`)
-        taken.push(await takeSnapshot(hosts[0], 'db'))
+    test('each snapshot of PostgreSQL under pgbench restores, with every write that was acknowledged before it', async () => {
+      await db.sql('create table marks (mark int primary key)')
+      const ids = await db.underLoad(async () => {
+        const taken: string[] = []
+        for (let mark = 0; mark < SNAPSHOTS; mark++) {
+          await db.sql(`insert into marks values (${mark})`)
+          taken.push(await takeSnapshot(hosts[0], 'db'))
+        }
+        return taken
+      })
+      for (const [mark, id] of ids.entries()) {
+        expect(await ctl('data', 'restore', 'db', id.slice(0, 8))).toContain('db is healthy')
+        expect(await db.sql('select max(mark) from marks')).toBe(`${mark}`)
+        expect(await db.sql(BALANCED)).toBe('t')
+        await sh(`${POSTGRES}/pg_amcheck --heapallindexed "$1"`, db.connection)
       }
-      return taken
+      expect(Number(await db.sql('select count(*) from pgbench_history'))).toBeGreaterThan(0)
     })
-    for (const [mark, id] of ids.entries()) {
-      expect(await ctl('data', 'restore', 'db', id.slice(0, 8))).toContain('db is healthy')
-      expect(await db.sql('select max(mark) from marks')).toBe(`${mark}`)
-      expect(await db.sql(BALANCED)).toBe('t')
-      await sh(`${POSTGRES}/pg_amcheck --heapallindexed "$1"`, db.connection)
-    }
-    expect(Number(await db.sql('select count(*) from pgbench_history'))).toBeGreaterThan(0)
-  })
 
-  test('each snapshot of SQLite under load passes its integrity check', async () => {
-    expectExit(await deployScript(box, hosts[0], 'lite', SQLITE_WRITER, { data: RARELY }), 0)
-    const counts: number[] = []
-    for (let taken = 0; taken < SNAPSHOTS; taken++) {
-      const tar = join(box.dir, `lite-${taken}.tar`)
-      await ctl('data', 'export', 'lite', tar, '--snapshot', await takeSnapshot(hosts[0], 'lite'))
-      const check = 'pragma integrity_check; select sum(balance), max(balance) = (select count(*) from log), max(balance) from accounts'
-      const [verdict, sums] = (await sh('mkdir "$1.d"; tar -xf "$1" -C "$1.d"; sqlite3 "$1.d/db" "$2"', tar, check)).split('\n')
-      expect([verdict, sums]).toEqual(['ok', expect.stringMatching(/^0\|1\|\d+$/)])
-      counts.push(Number(sums!.split('|')[2]))
-    }
-    expect(new Set(counts).size).toBe(SNAPSHOTS)
-    await ctl('undeploy', 'lite')
-  })
+    test('each snapshot of SQLite under load passes its integrity check', async () => {
+      expectExit(await deployScript(box, hosts[0], 'lite', SQLITE_WRITER, { data: RARELY }), 0)
+      const counts: number[] = []
+      for (let taken = 0; taken < SNAPSHOTS; taken++) {
+        const tar = join(box.dir, `lite-${taken}.tar`)
+        await ctl('data', 'export', 'lite', tar, '--snapshot', await takeSnapshot(hosts[0], 'lite'))
+        const check =
+          'pragma integrity_check; select sum(balance), max(balance) = (select count(*) from log), max(balance) from accounts'
+        const [verdict, sums] = (
+          await sh('mkdir "$1.d"; tar -xf "$1" -C "$1.d"; sqlite3 "$1.d/db" "$2"', tar, check)
+        ).split('\n')
+        expect([verdict, sums]).toEqual(['ok', expect.stringMatching(/^0\|1\|\d+$/)])
+        counts.push(Number(sums!.split('|')[2]))
+      }
+      expect(new Set(counts).size).toBe(SNAPSHOTS)
+      await ctl('undeploy', 'lite')
+    })
 
-  test('rollback --with-data brings back the release and a dropped column, and can itself be undone', async () => {
-    await db.sql("create table users (name text, email text); insert into users values ('ada', 'ada@example.com')")
-    const preDeploy = "psql -c 'alter table users drop column email'"
-    expectExit(await db.deploy(hosts[0], { data: RARELY, preDeploy }, '--version', 'v2'), 0)
-    await db.sql("insert into users values ('grace')")
+    test('rollback --with-data brings back the release and a dropped column, and can itself be undone', async () => {
+      await db.sql("create table users (name text, email text); insert into users values ('ada', 'ada@example.com')")
+      const preDeploy = "psql -c 'alter table users drop column email'"
+      expectExit(await db.deploy(hosts[0], { data: RARELY, preDeploy }, '--version', 'v2'), 0)
+      await db.sql("insert into users values ('grace')")
 
-    expect(await ctl('rollback', 'db', '--with-data')).toMatch(/db on n1 goes back to snapshot \w+ of .*db:v1 runs on 1 host/s)
-    expect(await db.sql('select * from users')).toBe('ada|ada@example.com')
+      expect(await ctl('rollback', 'db', '--with-data')).toMatch(
+        /db on n1 goes back to snapshot \w+ of .*db:v1 runs on 1 host/s,
+      )
+      expect(await db.sql('select * from users')).toBe('ada|ada@example.com')
 
-    const undo = (await snapshotsOf(hosts[0], 'db')).findLast(({ reason }) => reason === 'restore')!
-    expect(undo.release).toBe('db:v2')
-    await ctl('data', 'restore', 'db', undo.id)
-    expect(await db.sql('select * from users')).toBe('ada\ngrace')
-    expect(await ctl('audit', 'list', 'n1', '--kind', 'data')).toMatch(/restored db from snapshot \w+ for db:v1/)
-  })
+      const undo = (await snapshotsOf(hosts[0], 'db')).findLast(({ reason }) => reason === 'restore')!
+      expect(undo.release).toBe('db:v2')
+      await ctl('data', 'restore', 'db', undo.id)
+      expect(await db.sql('select * from users')).toBe('ada\ngrace')
+      expect(await ctl('audit', 'list', 'n1', '--kind', 'data')).toMatch(/restored db from snapshot \w+ for db:v1/)
+    })
 
-  test('data.dump stores the output of pg_dump with no pause, and data.load reads it back', async () => {
-    const data = { ...RARELY, dump: 'pg_dump --clean --table=users', load: 'psql --quiet -v ON_ERROR_STOP=1' }
-    expectExit(await db.deploy(hosts[0], { data }, '--version', 'v3'), 0)
-    await db.sql("create table if not exists users (name text); truncate users; insert into users values ('ada')")
-    const id = await takeSnapshot(hosts[0], 'db')
-    expect((await snapshotsOf(hosts[0], 'db')).at(-1)).toMatchObject({ id, kind: 'dump', pauseMs: 0 })
-    await db.sql("update users set name = 'nobody'")
-    const pid = await sh('head -n 1 "$1"', dataOf(hosts[1]!, 'db', 'pg/postmaster.pid'))
-    await ctl('data', 'restore', 'db')
-    expect(await db.sql('select name from users')).toBe('ada')
-    expect(await sh('head -n 1 "$1"', dataOf(hosts[1]!, 'db', 'pg/postmaster.pid'))).toBe(pid)
+    test('data.dump stores the output of pg_dump with no pause, and data.load reads it back', async () => {
+      const data = { ...RARELY, dump: 'pg_dump --clean --table=users', load: 'psql --quiet -v ON_ERROR_STOP=1' }
+      expectExit(await db.deploy(hosts[0], { data }, '--version', 'v3'), 0)
+      await db.sql("create table if not exists users (name text); truncate users; insert into users values ('ada')")
+      const id = await takeSnapshot(hosts[0], 'db')
+      expect((await snapshotsOf(hosts[0], 'db')).at(-1)).toMatchObject({ id, kind: 'dump', pauseMs: 0 })
+      await db.sql("update users set name = 'nobody'")
+      const pid = await sh('head -n 1 "$1"', dataOf(hosts[1]!, 'db', 'pg/postmaster.pid'))
+      await ctl('data', 'restore', 'db')
+      expect(await db.sql('select name from users')).toBe('ada')
+      expect(await sh('head -n 1 "$1"', dataOf(hosts[1]!, 'db', 'pg/postmaster.pid'))).toBe(pid)
 
-    await db.sql('drop table users')
-    const failed = await hosts[0].ctl('data', 'snapshot', 'db')
-    expect(failed.stderr).toMatch(/data.dump failed: pg_dump: error: no matching tables/)
-    expect((await snapshotsOf(hosts[0], 'db')).at(-1)!.reason).toBe('restore')
-  })
-})
+      await db.sql('drop table users')
+      const failed = await hosts[0].ctl('data', 'snapshot', 'db')
+      expect(failed.stderr).toMatch(/data.dump failed: pg_dump: error: no matching tables/)
+      expect((await snapshotsOf(hosts[0], 'db')).at(-1)!.reason).toBe('restore')
+    })
+  },
+)

@@ -55,7 +55,10 @@ describe.skipIf(lacks('root', 'restic', 'setfacl', 'setfattr'))('restores and ta
     await succeeds(host, 'data', 'export', 'files', file)
     expect(statSync(file).size).toBeLessThan(2 << 20)
 
-    for (const command of [['restore', 'files', id], ['import', 'files', file]]) {
+    for (const command of [
+      ['restore', 'files', id],
+      ['import', 'files', file],
+    ]) {
       await sh('rm -rf "$1/tree"; echo > "$1/later"', inData())
       await succeeds(host, 'data', ...command)
       expect(await sh(DESCRIBE, inData('tree'))).toBe(before)
@@ -79,22 +82,39 @@ describe.skipIf(lacks('root', 'restic', 'setfacl', 'setfattr'))('restores and ta
       [{ name: `${up}/victim`, text: 'x' }],
       [{ name: `${outside}/victim`, text: 'x' }],
       ...[outside, up].flatMap((linkname): Member[][] => [
-        [{ name: 'way', type: 'symlink', linkname }, { name: 'way/victim', text: 'x' }],
-        [{ name: 'file', type: 'symlink', linkname: `${linkname}/victim` }, { name: 'file', text: 'x' }],
+        [
+          { name: 'way', type: 'symlink', linkname },
+          { name: 'way/victim', text: 'x' },
+        ],
+        [
+          { name: 'file', type: 'symlink', linkname: `${linkname}/victim` },
+          { name: 'file', text: 'x' },
+        ],
         [{ name: 'hard', type: 'link', linkname: `${linkname}/victim` }],
       ]),
-      [{ name: 'disk', type: 'block-device', devmajor: 8, devminor: 0 }, { name: 'kept', text: 'x' }],
+      [
+        { name: 'disk', type: 'block-device', devmajor: 8, devminor: 0 },
+        { name: 'kept', text: 'x' },
+      ],
     ]
     for (const [at, members] of attempts.entries()) {
       await host.ctl('data', 'import', 'files', await tarWith(`${at}.tar`, members))
       expect(readdirSync(outside), JSON.stringify(members)).toEqual(['victim'])
-      expect([readFileSync(join(outside, 'victim'), 'utf8'), statSync(join(outside, 'victim')).nlink]).toEqual(['untouched', 1])
+      expect([readFileSync(join(outside, 'victim'), 'utf8'), statSync(join(outside, 'victim')).nlink]).toEqual([
+        'untouched',
+        1,
+      ])
     }
     expect(readdirSync(inData()).sort()).toEqual(['kept', 'starts'])
   })
 
   test('a tar that is empty, cut short or no tar is refused while the app keeps running', async () => {
-    const whole = readFileSync(await tarWith('whole.tar', [{ name: 'a', text: 'a' }, { name: 'b', text: 'b' }]))
+    const whole = readFileSync(
+      await tarWith('whole.tar', [
+        { name: 'a', text: 'a' },
+        { name: 'b', text: 'b' },
+      ]),
+    )
     const [pids, count] = [processesOf(host, 'files'), (await snapshotsOf(host, 'files')).length]
     const cases: [Buffer, RegExp][] = [
       [Buffer.alloc(0), /the tar is empty/],

@@ -15,7 +15,9 @@ export const POSTGRES = '/usr/lib/postgresql/15/bin'
 export const RARELY = { snapshots: { every: '1h' } }
 
 export const sh = async (script: string, ...args: string[]): Promise<string> =>
-  (await promisify(execFile)('bash', ['-ec', `set -o pipefail; ${script}`, 'bash', ...args], { maxBuffer: 1 << 26 })).stdout.trim()
+  (
+    await promisify(execFile)('bash', ['-ec', `set -o pipefail; ${script}`, 'bash', ...args], { maxBuffer: 1 << 26 })
+  ).stdout.trim()
 
 /** Runs fleetctl, expects it to succeed, and returns what it printed. */
 export async function succeeds(through: Daemon, ...args: string[]): Promise<string> {
@@ -44,17 +46,31 @@ export const takeSnapshot = async (through: Daemon, app: string): Promise<string
 export function processesOf(host: Daemon, app: string): number[] {
   const isOfApp = (pid: string): boolean => {
     try {
-      return readFileSync(`/proc/${pid}/environ`, 'latin1').split('\0').includes(`FLEET_DATA=${dataOf(host, app)}`)
+      return readFileSync(`/proc/${pid}/environ`, 'latin1')
+        .split('\0')
+        .includes(`FLEET_DATA=${dataOf(host, app)}`)
     } catch {
       return false
     }
   }
-  return readdirSync('/proc').filter(isOfApp).map(Number).filter(pid => processInfo(pid)?.hasEnded === false)
+  return readdirSync('/proc')
+    .filter(isOfApp)
+    .map(Number)
+    .filter(pid => processInfo(pid)?.hasEnded === false)
 }
 
 /** Deploys an app that runs `script`, and then waits. It is placed on `host`. */
-export function deployScript(box: Sandbox, through: Daemon, name: string, script: string, { host = 'n1', ...more }: Record<string, unknown> = {}, ...flags: string[]) {
-  const directory = writeFiles(join(box.dir, 'apps', name), { 'start.sh': `cd "$FLEET_DATA"\n${script}\nexec sleep 3600\n` })
+export function deployScript(
+  box: Sandbox,
+  through: Daemon,
+  name: string,
+  script: string,
+  { host = 'n1', ...more }: Record<string, unknown> = {},
+  ...flags: string[]
+) {
+  const directory = writeFiles(join(box.dir, 'apps', name), {
+    'start.sh': `cd "$FLEET_DATA"\n${script}\nexec sleep 3600\n`,
+  })
   const file = { name, group: 'web', run: { command: 'exec sh -e start.sh' }, placement: { hosts: [host] }, ...more }
   return deploy(through, directory, file, ...flags)
 }
@@ -75,7 +91,13 @@ export async function testPostgres(box: Sandbox, name: string, index: number) {
   const connection = `host=${addressOf(index)} port=${port} user=postgres`
   const run = {
     command: 'exec sh -e start.sh',
-    env: { PATH: `${POSTGRES}:/usr/bin:/bin`, PGDATA: '${FLEET_DATA}/pg', PGPORT: port, PGHOST: '${FLEET_ADDRESS}', PGUSER: 'postgres' },
+    env: {
+      PATH: `${POSTGRES}:/usr/bin:/bin`,
+      PGDATA: '${FLEET_DATA}/pg',
+      PGPORT: port,
+      PGHOST: '${FLEET_ADDRESS}',
+      PGUSER: 'postgres',
+    },
     stopSignal: 'SIGINT',
     checks: [{ exec: 'pg_isready --quiet', interval: '300ms', timeout: '5s', failures: 3 }],
   }
@@ -89,7 +111,13 @@ export async function testPostgres(box: Sandbox, name: string, index: number) {
     fill: () => sh(`${POSTGRES}/pgbench --initialize --quiet "$1"`, connection),
     /** Runs `work` under pgbench, which must not lose its connections. */
     async underLoad<T>(work: () => Promise<T>): Promise<T> {
-      const load = execFile(`${POSTGRES}/pgbench`, ['--no-vacuum', '--time=1800', '--client=2', '--rate=200', connection])
+      const load = execFile(`${POSTGRES}/pgbench`, [
+        '--no-vacuum',
+        '--time=1800',
+        '--client=2',
+        '--rate=200',
+        connection,
+      ])
       try {
         const result = await work()
         expect(load.exitCode).toBeNull()

@@ -24,6 +24,7 @@ export interface ContainerRelease {
   readonly rollout?: object
   readonly preDeploy?: string
   readonly jobs?: object
+  readonly data?: object
   readonly interpolate?: boolean
 }
 
