@@ -65,7 +65,7 @@ export async function bootBareFleet(names: readonly string[]): Promise<BareFleet
 }
 
 /**
- * Lets a plain `host add` give the host podman and the private network. Their packages go into apt's cache, since the
+ * Lets a plain `host add` give the host podman, restic and the private network. Their packages go into apt's cache, since the
  * host has no mirror, and podman gets the runtime and settings that it needs inside a guest.
  */
 export function prepareForContainers(host: Debian): void {
@@ -73,7 +73,7 @@ export function prepareForContainers(host: Debian): void {
   put(host, 'etc/containers/containers.conf', CONTAINERS_CONF)
   installFromMirror(host, 'runc')
   const tools = ['nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go']
-  downloadFromMirror(host, ...tools, 'podman', 'netavark', 'iptables', 'catatonit')
+  downloadFromMirror(host, ...tools, 'podman', 'netavark', 'iptables', 'catatonit', 'restic')
 }
 
 async function connect(laptop: Debian, hosts: readonly Debian[], names: readonly string[]): Promise<void> {

@@ -110,4 +110,17 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
   test('the next deploy needs no password, and changes nothing', async () => {
     expect(await type('fleetctl deploy')).toContain('nothing to do')
   })
+
+  test("under the daemon's sandbox, a snapshot and a tar bring back the database and setgid bits", async () => {
+    const [host, data] = [fleet.hosts[0], '/var/lib/fleetd/data/news-db']
+    const modeOfShared = () => host.attempt('stat', '-c', '%a', `${data}/shared`).output.trim()
+    host.attempt('install', '-d', '-m', '2775', `${data}/shared`)
+    await type('fleetctl data snapshot news-db; fleetctl data export news-db db.tar')
+    for (const command of ['restore news-db', 'import news-db db.tar']) {
+      host.attempt('rmdir', `${data}/shared`)
+      await type(`fleetctl data ${command}`)
+      await expect.poll(visit, { timeout: 30_000 }).toMatch(/^\d/)
+      expect([visit(), modeOfShared()]).toEqual(['4\n', '2775'])
+    }
+  })
 })

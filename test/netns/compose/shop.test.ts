@@ -15,7 +15,14 @@ import { type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts
 
 const IMPORT = `${join(import.meta.dirname, 'images/import')}`
 const IMAGES = 'nginx postgres redis clients'
-const NEEDS = [...SITE_NEEDS, 'docker-compose', '/usr/sbin/nginx', '/usr/bin/redis-server', '/usr/bin/pg_createcluster']
+const NEEDS = [
+  ...SITE_NEEDS,
+  'docker-compose',
+  'restic',
+  '/usr/sbin/nginx',
+  '/usr/bin/redis-server',
+  '/usr/bin/pg_createcluster',
+]
 
 const answersAfter = (upload: string) => ({
   page: 'Welcome to nginx',
@@ -135,7 +142,9 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     const before = containers()
     // Without this, the hosts that have nothing yet would get all of the second copy.
     await writeFiles(second, {
-      'compose.override.yaml': 'services: { db: { x-fleet: { placement: { hosts: [a] } } } }\n',
+      'compose.override.yaml': `services:
+        db: { x-fleet: { placement: { hosts: [a] }, data: { snapshots: { every: 1h } } } }
+        web: { x-fleet: { data: { snapshots: { every: 1h } } } }\n`,
     })
     await type(`cd ${second}; fleetctl secret import .env --stack other; fleetctl deploy --project-name other`)
     const hosts = (await appsOf('other')).map(({ hosts }) => hosts[0].name)
@@ -213,6 +222,16 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
 
     await attempt('environment: { STEP: "2" }', 0)
     expect(await reportOf(await hostOf('other-nginx'))).toContain('migrations: 2')
+  })
+
+  test('rollback --with-data undoes a migration in the database, and the uploads that two services share', async () => {
+    const nginx = await hostOf('other-nginx')
+    await a.get(`http://${nginx.address}:8080/api/upload?cherry`)
+    await expect.poll(() => reportOf(nginx), SOON).toContain('orders: banana cherry')
+    const output = await type('fleetctl rollback other --with-data', { key: join(site.box.dir, 'ci.key') })
+    expect(output.match(/^other-\w+(?= on \w goes back to snapshot)/gm)!.sort()).toEqual(['other-db', 'other-web'])
+    await expect.poll(() => reportOf(nginx), SOON).toContain('orders: banana\n')
+    expect(await reportOf(nginx)).toMatch(/migrations: 1\n.*\nuploads: banana BANANA placeholder$/)
   })
 
   test('undeploys a stack by its name, and leaves the other', async () => {
