@@ -404,7 +404,10 @@ async function bundleNative(directory) {
   writeFileSync(join(into, 'package.json'), `${JSON.stringify({ name, version, main: 'index.js' })}\n`)
   const present = NATIVE_MODULES.filter(path => existsSync(join(from, path)))
   for (const path of present) cpSync(join(from, path), join(into, path), { recursive: true })
-  for (const path of FFI_MODULES) cpSync(join(import.meta.dirname, path), join(directory, path))
+  for (const path of FFI_MODULES) {
+    cpSync(join(import.meta.dirname, path), join(directory, path))
+    inputs?.add(path)
+  }
 }
 
 /** @param {string} outdir */

@@ -72,6 +72,14 @@ test('it refuses run.domains by name, and adds no ingress', async () => {
   }
 })
 
+test('a host with fleetd 0.3 refuses the data section by name, and the data commands', async () => {
+  const result = await release(current, 'v2', {}, { data: { snapshots: { every: '1h' } } })
+  expectExit(result, 5)
+  expect(result.stderr).toMatch(/n1: .*data.*upgrade fleetd/)
+  expect((await current.ctl('data', 'snapshot', 'shop')).stderr).toMatch(/on n1 is too old for this command/)
+  expect((await old.ctl('data', 'list', 'shop')).stderr).toMatch(/too old for snapshots; upgrade it/)
+})
+
 test('the group goes on as before, and takes "network: host"', async () => {
   expect(await running()).toEqual(['n0 shop:v1 passing', 'n1 shop:v1 passing'])
   expectExit(await release(current, 'v2', { network: 'host' }), 0)

@@ -33,6 +33,6 @@ test('package.json has no runtime dependencies, which would break a global insta
 
 test('the list of shipped packages has bundled libraries and their dependencies, but no build tools', () => {
   const shipped = parts().flatMap(({ path, dev }) => (dev ? [] : [path.replace('node_modules/', '')]))
-  expect(shipped).toEqual(expect.arrayContaining(['libp2p', 'classic-level', 'node-gyp-build']))
+  expect(shipped).toEqual(expect.arrayContaining(['libp2p', 'classic-level', 'koffi', 'node-gyp-build']))
   for (const tool of ['vitest', 'vite', 'esbuild', 'typescript']) expect(shipped).not.toContain(tool)
 })

@@ -64,7 +64,7 @@ test(
     named.push('dist/schemas/fleetd-deploy.schema.json', 'dist/schemas/fleetd.schema.json')
     named.push('dist/man/man1/fleetctl.1', 'dist/man/man8/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
     const kinds =
-      /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|system\/.+|node_modules\/classic-level\/.+)$/
+      /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|system\/.+|node_modules\/(classic-level|koffi)\/.+)$/
     expect(files.filter(file => !kinds.test(file)).toSorted()).toEqual(named.toSorted())
 
     const { components } = JSON.parse(readFileSync(join(repository, 'dist/sbom.cdx.json'), 'utf8'))

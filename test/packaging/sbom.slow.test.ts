@@ -24,6 +24,7 @@ const named = (name: string): Component[] => document.components.filter(componen
 test.each([
   ['libp2p', 'the daemon'],
   ['classic-level', 'the native module'],
+  ['koffi', 'the native module of the copying process'],
   ['fastify', 'a module that loads on demand'],
   ['commander', 'fleetctl'],
   ['preact', 'the web page'],

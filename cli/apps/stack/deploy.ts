@@ -126,10 +126,10 @@ async function deployProject(
         ? 0
         : await followStack(context, running, new Map())
   if (code !== 0 || flags.detach) return code
-  if (steps.length > 0 || running !== undefined) announce(context, `stack ${place.name} runs in group ${group}`)
-  for (const line of changes.addresses) announce(context, line)
   const unprotected = project.services.filter(({ file }) => file.data === undefined).map(({ file }) => file.layer)
   await hintAtSnapshots(context, group, unprotected)
+  if (steps.length > 0 || running !== undefined) announce(context, `stack ${place.name} runs in group ${group}`)
+  for (const line of changes.addresses) announce(context, line)
   return execute(executorOf(context, signer), changes.after)
 }
 

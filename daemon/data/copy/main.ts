@@ -8,9 +8,8 @@ import { Mirror } from './mirror.ts'
 import { Pass } from './pass.ts'
 import { finishRestored, formatNotes } from './restored.ts'
 import { syncFileSystem } from './system-calls.ts'
-import { errorCode, openDirectory, type Sink, using } from './tree.ts'
+import { errorCode, openDirectory, using } from './tree.ts'
 
-const PEER = 3
 const PROGRESS_EVERY_MS = 250
 const NOTHING: PassResult = { files: 0, bytes: 0, changedBytes: 0, changing: null }
 
@@ -27,34 +26,24 @@ function advanceTo(next: number): void {
 }
 const advanceBy = (more: number): void => advanceTo(bytes + more)
 
-async function serve(job: Extract<CopyJob, { type: 'mirror' | 'send' }>, sink: Sink): Promise<void> {
-  const { memory, notes } = job.type === 'mirror' ? job : { memory: undefined, notes: undefined }
-  const known = new KnownFiles(memory)
+async function mirror({ roots, to, memory, notes }: Extract<CopyJob, { type: 'mirror' }>): Promise<void> {
+  const [sink, known] = [new Mirror(to, advanceBy), new KnownFiles(memory)]
   for await (const line of createInterface({ input: process.stdin })) {
     bytes = 0
     const { stillSince, isDurable } = JSON.parse(line) as PassRequest
     pass = new Pass(sink, known, stillSince, advanceTo)
-    const result = pass.run(job.roots)
+    const result = pass.run(roots)
     if (notes !== undefined) writeFileSync(notes, formatNotes(pass.notes))
-    if (isDurable && job.type === 'mirror') using(openDirectory(job.to.path), syncFileSystem)
+    if (isDurable) using(openDirectory(to.path), syncFileSystem)
     report({ type: 'done', result })
   }
 }
 
 async function run(job: CopyJob): Promise<void> {
-  const onPass = (): void => report({ type: 'done', result: NOTHING })
-  switch (job.type) {
-    case 'mirror':
-      return serve(job, new Mirror(job.to, advanceBy))
-    case 'send':
-      return serve(job, new (await import('./remote.ts')).Sender(PEER, advanceBy))
-    case 'receive':
-      return (await import('./remote.ts')).receive(PEER, job.to, advanceBy, onPass)
-    case 'finish':
-      finishRestored(job)
-      using(openDirectory(job.path), syncFileSystem)
-      return onPass()
-  }
+  if (job.type === 'mirror') return mirror(job)
+  finishRestored(job)
+  using(openDirectory(job.path), syncFileSystem)
+  report({ type: 'done', result: NOTHING })
 }
 
 await run(JSON.parse(process.argv[2]!)).catch((error: Error) => {

@@ -102,7 +102,7 @@ export class Mirror implements Sink {
   }
 
   /** Opens the file that is to get this name, with its old content if it can be changed in place. */
-  openFile(name: Buffer, size: number): number {
+  private openFile(name: Buffer, size: number): number {
     const [entry, info] = this.claim(name)
     // Another name of the file may have to keep the old content.
     if (info?.isFile() !== true || info.nlink > 1n || (!IS_ROOT && (info.mode & 0o600n) !== 0o600n))
@@ -112,7 +112,7 @@ export class Mirror implements Sink {
     return file
   }
 
-  write(file: number, offset: number, bytes: Uint8Array): void {
+  private write(file: number, offset: number, bytes: Uint8Array): void {
     const present = readAt(file, ours, { offset, length: bytes.length })
     const differs = (at: number): boolean =>
       Buffer.compare(bytes.subarray(at, at + COMPARED_BYTES), present.subarray(at, at + COMPARED_BYTES)) !== 0
@@ -127,14 +127,14 @@ export class Mirror implements Sink {
   }
 
   /** Makes a part of a file a hole. */
-  clear(file: number, { offset, length }: Range): void {
+  private clear(file: number, { offset, length }: Range): void {
     const end = Math.min(offset + length, Number(statOf(file).size))
     if (end <= offset || punchHole(file, { offset, length: end - offset })) return
     for (let at = offset; at < end; at += PIECE_BYTES)
       this.write(file, at, Buffer.alloc(Math.min(PIECE_BYTES, end - at)))
   }
 
-  closeFile(file: number, size: number, attributes: Attributes): void {
+  private closeFile(file: number, size: number, attributes: Attributes): void {
     if (Number(statOf(file).size) !== size) ftruncateSync(file, size)
     this.setAttributes(file, attributes)
     closeSync(file)
@@ -159,10 +159,6 @@ export class Mirror implements Sink {
     beneath(this.top, path, first => {
       if (info?.ino !== lstatSync(first, { bigint: true }).ino) this.replace(entry, () => linkSync(first, entry))
     })
-  }
-
-  end(): void {
-    if (this.open.length > 0) throw new Error('the tree ends inside a directory')
   }
 
   private claim(name: Buffer): [entry: Buffer, info: BigIntStats | undefined] {
@@ -219,7 +215,7 @@ function openWritable(entry: Buffer): number {
 }
 
 /** Deletes an entry with all that is below it. A mount point stays behind, empty. */
-export function remove(entry: Buffer): void {
+function remove(entry: Buffer): void {
   const info = infoOf(entry)
   if (info?.isDirectory() !== true) return info && unlinkSync(entry)
   using(openWritable(entry), directory => {

@@ -65,7 +65,6 @@ export class Pass {
     this.known.begin()
     this.copyRoots(roots, Buffer.alloc(0))
     this.assertLinksAreOwn()
-    this.sink.end()
     this.known.end()
     return this.result
   }

@@ -1,4 +1,4 @@
-// What the two ends of a copy share. Names are bytes, since they need not be UTF-8. An app can put a link in place of any
+// What reading and writing a copy share. Names are bytes, since they need not be UTF-8. An app can put a link in place of any
 // entry at any moment, so each is reached through its open directory, and never by a longer path.
 import { type BigIntStats, closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { dataRanges, type Range, type Xattrs } from './system-calls.ts'
@@ -32,8 +32,6 @@ export interface Sink {
   fifo(name: Buffer, attributes: Attributes): void
   /** `path` leads from the top of the tree to a file of this pass. */
   hardLink(name: Buffer, path: Buffer): void
-  /** Ends a pass. The next one starts at the top again. */
-  end(): void
 }
 
 export const pathOf = (descriptor: number): string => `/proc/self/fd/${descriptor}`

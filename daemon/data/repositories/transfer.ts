@@ -24,12 +24,12 @@ const pathOf = (repository: Repository, { kind, digest }: Pick<Wanted, 'kind' | 
   kind === 'list' ? repository.listPath(digest) : pathIn(repository.root, { kind, digest })
 
 /** Waits until the bandwidth limits have allowed all the bytes. */
-export async function pace(throttle: Throttles['up'], peer: NodeId, bytes: number, signal: AbortSignal): Promise<void> {
+async function pace(throttle: Throttles['up'], peer: NodeId, bytes: number, signal: AbortSignal): Promise<void> {
   for (let left = bytes; left > 0; ) left -= await throttle.take(peer, left, signal)
 }
 
 /** Returns a function that gives a channel's next frame. It closes the channel if the peer stays silent. */
-export function framesOf(channel: Channel): () => Promise<Uint8Array> {
+function framesOf(channel: Channel): () => Promise<Uint8Array> {
   const frames = channel.frames[Symbol.asyncIterator]()
   return async () => {
     let heard = channel.receivedBytes
