@@ -23,13 +23,16 @@ import { follow, type Report, reportOr } from './follow.ts'
 const RESUBMIT_FOR_MS = 30_000
 const RESUBMIT_PAUSE_MS = 3_000
 
-/** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy and placement. */
-function effectsOf({ layer, version, purpose, placement, preDeploy }: Plan): string[] {
+/** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy, restores and placement. */
+function effectsOf({ layer, version, purpose, placement, preDeploy, restores = [] }: Plan): string[] {
   if (isUndeployment(version))
     return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
   if (purpose === 'restart') return [`restarts ${layer}`]
   return [
     ...(preDeploy === true ? ["runs the release's preDeploy command first"] : []),
+    ...restores.map(
+      ({ app, node, snapshot }) => `replaces the data of ${app} on node ${node} with snapshot ${snapshot.slice(0, 8)}`,
+    ),
     ...(placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop the app`]),
   ]
 }

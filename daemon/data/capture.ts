@@ -11,6 +11,7 @@ import type { DataContext } from './context.ts'
 import { type Copier, destinationAt, withCopier } from './copy/copier.ts'
 import { type DataApp, type DataSet, rootsOf } from './data-set.ts'
 import type { Operation } from './operations.ts'
+import { readJournal } from './restore/swap.ts'
 
 /** In a snapshot, beside `apps` and `volumes`. */
 export const NOTES = 'fleetd-notes'
@@ -49,6 +50,8 @@ export async function withLiveCopy<T>(
   { signal, report }: Operation,
   work: (copier: Copier) => Promise<T>,
 ): Promise<T> {
+  if ((await readJournal(set.work)) !== undefined)
+    throw new FleetError('conflict', 'a restore has replaced only a part of the data so far')
   const staging = await makeDirectory(stagingOf(set))
   const [roots, to] = [await rootsOf(set), await destinationAt(context, staging)]
   const job = { type: 'mirror', roots, to, memory: join(set.work, 'known'), notes: join(staging, NOTES) } as const

@@ -10,6 +10,8 @@ import type { Network } from '../network/index.ts'
 export interface DataLedger {
   /** Returns an app's plan of this generation, while its rollout is going forward. */
   activePlan(app: string, generation: number, signal: AbortSignal): Promise<Statement<Plan> | undefined>
+  /** Whether a host has a permit for the app's present rollout. It asks the voters. */
+  hasBegun(app: string, signal: AbortSignal): Promise<boolean>
   /** Whether the app is placed on a host. With `orHasData`, it is enough that it was, and has left data there. */
   isPlaced(app: string, node: NodeId, orHasData?: true): Promise<boolean>
   /** The release that the app's hosts should run. */
@@ -40,7 +42,9 @@ export interface DataContext {
   /** Asks other members if this host lacks it. */
   manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
   /** Lists the apps that every deployer of this one may deploy too. Undefined if it has no deployer. */
-  coDeployed(app: string, image: Digest | undefined): string[] | undefined
+  coDeployed(app: string, image: Digest | undefined, among?: readonly string[]): string[] | undefined
+  /** Throws `refused` in a protected group, unless the host consents to an update, or has to this plan. */
+  assertConsent(plan: Digest): void
   isUpdating(app: string): boolean
   /** Call when the status of an app's snapshots has changed. */
   onChange(): void

@@ -27,7 +27,7 @@ export interface DataSet {
   readonly stack: string | undefined
   /** All that can write to the data, by name. */
   readonly writers: readonly DataApp[]
-  /** Those whose FLEET_DATA is included. A deployer of the lead must not get that of an app which is not its own. */
+  /** Those whose FLEET_DATA is included. One that the lead's deployers may not deploy is in a set of its own. */
   readonly apps: readonly DataApp[]
   readonly volumes: ReadonlyMap<string, string>
   /** A private directory on the data's file system. */
@@ -73,7 +73,7 @@ export class DataSets {
   }
 
   find(app: string): DataSet | undefined {
-    return this.all().find(({ writers }) => writers.some(({ name }) => name === app))
+    return this.all().find(({ apps }) => apps.some(({ name }) => name === app))
   }
 
   demand(app: string): DataSet {
@@ -91,19 +91,27 @@ export class DataSets {
       const found = [first]
       for (const app of found)
         for (const other of left) if (shareVolume(app, other) && left.delete(other)) found.push(other)
-      return [this.setOf(apps.filter(app => found.includes(app)))]
+      const writers = apps.filter(app => found.includes(app))
+      return this.setsOf(writers, writers, [])
     })
   }
 
-  private setOf(writers: readonly DataApp[]): DataSet {
-    const settings = writers.find(({ workload }) => workload.run.data !== undefined)?.workload.run.data
-    const alike = writers.filter(({ workload }) => isDeepStrictEqual(workload.run.data, settings))
+  /** `taken` are the volumes that are in an earlier set. */
+  private setsOf(writers: readonly DataApp[], left: readonly DataApp[], taken: readonly string[]): DataSet[] {
+    if (left.length === 0) return []
+    const settings = left.find(({ workload }) => workload.run.data !== undefined)?.workload.run.data
+    const alike = left.filter(({ workload }) => isDeepStrictEqual(workload.run.data, settings))
     const lead = alike.find(({ name }) => this.hasSnapshots(name)) ?? alike[0]!
     const allowed = this.context.coDeployed(lead.name, lead.image)
-    const apps = writers.filter(app => app === lead || allowed === undefined || allowed.includes(app.name))
-    const volumes = new Map(apps.flatMap(app => [...app.volumes]))
+    const apps = left.filter(app => app === lead || allowed === undefined || allowed.includes(app.name))
+    const volumes = new Map(apps.flatMap(app => [...app.volumes]).filter(([name]) => !taken.includes(name)))
     const work = join(workRoot(this.context), lead.name)
-    return { lead, settings, stack: lead.workload.run.stack, writers, apps, volumes, work }
+    const others = this.setsOf(
+      writers,
+      left.filter(app => !apps.includes(app)),
+      [...taken, ...volumes.keys()],
+    )
+    return [{ lead, settings, stack: lead.workload.run.stack, writers, apps, volumes, work }, ...others]
   }
 }
 

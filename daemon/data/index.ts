@@ -16,16 +16,18 @@ import { listData, type Verification, verifyData } from './listing.ts'
 import { assertMayReach } from './offsite.ts'
 import { type DataClient, OrderRun } from './orders.ts'
 import { createParts } from './parts.ts'
+import { PlanRestores } from './plans/restores.ts'
+import { PlanSnapshots } from './plans/snapshots.ts'
 import { Holder } from './repositories/holder.ts'
 import { assertRestic } from './restic.ts'
-import { RolloutData } from './rollouts.ts'
 import { Upkeep } from './upkeep.ts'
 
 export type { DataLedger } from './context.ts'
 export type { DataClient } from './orders.ts'
 
 export interface AppData {
-  readonly rollouts: Pick<RolloutData, 'staged' | 'beforeSwitch' | 'restoreFor' | 'undo'>
+  readonly planSnapshots: PlanSnapshots
+  readonly planRestores: PlanRestores
   /** Of the apps whose settings ask for snapshots. */
   statuses(): ReadonlyMap<string, SnapshotStatus>
   problems(app: string): string[]
@@ -52,7 +54,8 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
   await parts.store.load()
   new Holder(context, parts.store, parts.peers, parts.operations).serve()
   return {
-    rollouts: new RolloutData(parts),
+    planSnapshots: new PlanSnapshots(parts),
+    planRestores: new PlanRestores(parts),
     statuses: () => upkeep.statuses,
     problems: app => upkeep.problems(app),
     async verify(app, { run: { data, volumes } }, signal) {

@@ -14,7 +14,7 @@ interface Held {
 const hostOf = ({ id, name }: MemberSnapshot): Pick<RepositoryView['owner'], 'node' | 'name'> => ({ node: id, name })
 
 function viewOf({ context }: DataParts, statement: Statement<Catalog>, holders: readonly Held[]): RepositoryView {
-  const { repository, group, app, apps, stack, state, host, sealedKeys, snapshots } = statement.body
+  const { repository, group, app, apps, stack, since, state, host, sealedKeys, snapshots } = statement.body
   const node = signerOf(statement)
   const owner = context.node.directory.find(node)
   return {
@@ -23,6 +23,7 @@ function viewOf({ context }: DataParts, statement: Statement<Catalog>, holders: 
     app,
     apps,
     stack,
+    since,
     isDamaged: state === 'damaged',
     owner: { node, name: owner?.name ?? host, reachable: isReachable(owner) },
     sealedKeys: sealedKeys.map(({ operator, sealed }) => ({

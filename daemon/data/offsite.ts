@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
+  type Catalog,
   type Digest,
   FleetError,
   isReachable,
@@ -167,8 +168,8 @@ export async function withOffsite<T>(
   }
 }
 
-/** The newest ones, oldest first. `history` is that of the app's repository on this host. */
-export const offsiteViews = (listed: readonly ListedSnapshot[], history: string | undefined): OffsiteSnapshot[] =>
+/** The newest ones, oldest first. `own` is the catalog of the app's repository on this host. */
+export const offsiteViews = (listed: readonly ListedSnapshot[], own: Catalog | undefined): OffsiteSnapshot[] =>
   listed
     .map(each => ({
       id: each.id,
@@ -179,7 +180,7 @@ export const offsiteViews = (listed: readonly ListedSnapshot[], history: string 
       apps: tagsOf(each, 'with').slice(0, LIMITS.layers),
       release: tagOf(each, 'release'),
       reason: tagOf(each, 'reason'),
-      isOwn: tagOf(each, 'history') === history,
+      ownSince: own !== undefined && tagOf(each, 'source') === own.repository ? own.since : null,
     }))
     .sort((a, b) => a.at - b.at)
 
@@ -227,11 +228,11 @@ export async function copyOffsite(
   { set, repository, tidies }: { readonly set: DataSet; readonly repository: Repository; readonly tidies: boolean },
 ): Promise<void> {
   const { signal } = context
-  const { snapshots, history } = repository.catalog
+  const { snapshots } = repository.catalog
   const kept: readonly string[] = snapshots.map(({ id }) => id)
   const copy = (offsite: ResticRepository, local: ResticRepository): Promise<void> =>
     listOrCreate(context, offsite, local, signal).then(async listed => {
-      const ours = listed.filter(each => tagOf(each, 'history') === history)
+      const ours = listed.filter(each => tagOf(each, 'source') === repository.id)
       const missing = kept.filter(id => !ours.some(({ original }) => original === id))
       // It removes only the locks of processes that have died.
       await restic(offsite, ['unlock'], signal)

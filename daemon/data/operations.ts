@@ -1,5 +1,10 @@
-import type { DataProgress } from '../../protocol/index.ts'
+import { type DataProgress, FleetError } from '../../protocol/index.ts'
 import { exclusively } from '../base/serial-queue.ts'
+import { pause, timeLimit } from '../base/time-limit.ts'
+
+const POLL_MS = 50
+/** How long a dump or a client may pass no data, since other work on the app waits meanwhile. */
+const STALL_MS = 10 * 60_000
 
 /** Lets one piece of work on an app's data be stopped and followed. */
 export interface Operation {
@@ -9,7 +14,7 @@ export interface Operation {
 
 /** Runs the work on each app's data in turn, and knows how far it is. */
 export class Operations {
-  private readonly running = new Map<object, { readonly app: string; progress: DataProgress }>()
+  private readonly running = new Map<AbortController, { readonly app: string; progress: DataProgress }>()
   private readonly pending = new Set<Promise<unknown>>()
 
   constructor(
@@ -29,7 +34,7 @@ export class Operations {
       const stop = new AbortController()
       const abort = (): void => stop.abort(this.stopping.reason)
       this.stopping.addEventListener('abort', abort)
-      this.running.set(entry, entry)
+      this.running.set(stop, entry)
       try {
         return await work({
           signal: stop.signal,
@@ -39,13 +44,24 @@ export class Operations {
           },
         })
       } finally {
-        this.running.delete(entry)
+        this.running.delete(stop)
         this.stopping.removeEventListener('abort', abort)
       }
     }
     const earlier = this.list().find(({ app }) => apps.includes(app))
     if (earlier !== undefined) onProgress?.({ step: `waiting for earlier work on the data (${earlier.progress.step})` })
     return this.own(apps.reduceRight((next, app) => () => exclusively(`${this.directory}/${app}`, next), begin)())
+  }
+
+  /** Waits for the work on these apps. If that takes longer than `ms`, it is stopped, or this throws `conflict`. */
+  async untilFree(apps: readonly string[], ms: number, otherwise: 'stop it' | 'fail'): Promise<void> {
+    const busy = () => [...this.running].filter(([, { app }]) => apps.includes(app))
+    for (const limit = timeLimit(ms); busy().length > 0 && !limit.aborted; ) await pause(POLL_MS, limit)
+    for (const [stop, { app, progress }] of busy()) {
+      if (otherwise === 'fail')
+        throw new FleetError('conflict', `other work on the data of ${app} is under way (${progress.step})`)
+      stop.abort(new FleetError('conflict', 'a forced deploy has stopped it'))
+    }
   }
 
   /** Makes `idle` wait for some work. */
@@ -62,4 +78,26 @@ export class Operations {
   async idle(): Promise<void> {
     while (this.pending.size > 0) await Promise.all(this.pending)
   }
+}
+
+/** Stops work that streams data if it reports no new count of bytes for long. `what` names the other end. */
+export async function unlessStalled<T>(
+  operation: Operation,
+  what: string,
+  work: (operation: Operation) => Promise<T>,
+): Promise<T> {
+  const stalled = new AbortController()
+  const timer = setTimeout(
+    () => stalled.abort(new FleetError('timeout', `${what} passed no data for 10 minutes`)),
+    STALL_MS,
+  )
+  let bytes: number | undefined
+  const report: Operation['report'] = progress => {
+    if (progress.bytes !== bytes) timer.refresh()
+    bytes = progress.bytes
+    operation.report(progress)
+  }
+  return work({ signal: AbortSignal.any([operation.signal, stalled.signal]), report }).finally(() =>
+    clearTimeout(timer),
+  )
 }

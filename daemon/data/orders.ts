@@ -14,15 +14,16 @@ import {
   toFleetError,
   type Use,
 } from '../../protocol/index.ts'
+import { untilAborted } from '../base/time-limit.ts'
 import { capture, dropStaging, stagingOf } from './capture.ts'
 import { type DataSet, usesOf } from './data-set.ts'
 import { newestOffsite, offsiteAddress, offsiteViews, withOffsite } from './offsite.ts'
-import type { Operation } from './operations.ts'
+import { type Operation, unlessStalled } from './operations.ts'
 import type { DataParts } from './parts.ts'
 import { usesOfCatalog } from './repositories/holder.ts'
 import type { Repository } from './repositories/repository.ts'
 import { assertRestic, listSnapshots } from './restic.ts'
-import { clearIncoming } from './restore/restore.ts'
+import { clearIncoming } from './restore/incoming.ts'
 import type { SourceAccess } from './restore/sources.ts'
 import { tarOf, unpackTar } from './restore/tar.ts'
 import type { Taken } from './snapshots.ts'
@@ -125,7 +126,7 @@ export class OrderRun {
         return this.onSet(async (set, operation) => {
           if (action.type === 'restore') this.assertSteady(set)
           await restores.prepare(set, action.source, this.access(), operation)
-          return action.type === 'restore' ? restores.finish(set, operation) : {}
+          return action.type === 'restore' ? restores.finish(set, operation, action) : {}
         })
       case 'export':
         return this.onSet((set, operation) => this.export(action, set, operation))
@@ -171,11 +172,6 @@ export class OrderRun {
       ...usesOf(set, group),
       { layer: this.app, group, secrets: Object.values(address?.secrets ?? {}) },
     ])
-    if (!set.apps.some(({ name }) => name === this.app))
-      throw new FleetError(
-        'refused',
-        `the volumes of ${this.app} belong to the data of ${set.lead.name}, whose deployer may not deploy ${this.app}`,
-      )
   }
 
   private assertSteady({ writers }: DataSet): void {
@@ -186,7 +182,7 @@ export class OrderRun {
 
   private access(): SourceAccess {
     return {
-      assertMayRead: catalog => this.assertMayUse(usesOfCatalog(catalog)),
+      assertMayRead: uses => this.assertMayUse(uses),
       order: this.order.bytes,
       key: this.client.key,
       isTrusted: signaturesMissing(this.parts.context.node.trust.demand().policy, this.order) === 0,
@@ -213,11 +209,13 @@ export class OrderRun {
         ? capture(context, set, operation)
         : sources.unpack(source, this.access(), { set, target: copy, operation }))
       let bytes = 0
-      for await (const piece of tarOf(app, set, copy, operation.signal)) {
-        await this.client.output(piece)
-        bytes += piece.length
-        operation.report({ step: 'sending the tar', bytes })
-      }
+      await unlessStalled(operation, 'the client', async ({ signal, report }) => {
+        for await (const piece of tarOf(app, set, copy, signal)) {
+          await untilAborted(this.client.output(piece), signal)
+          bytes += piece.length
+          report({ step: 'sending the tar', bytes })
+        }
+      })
       return {}
     } finally {
       if (source !== null) await clearIncoming(set)
@@ -230,7 +228,7 @@ export class OrderRun {
     const [app, target] = [set.apps.find(({ name }) => name === this.app)!, await restores.begin(set)]
     try {
       const tar = { app, volume, input: this.client.input(), isTrusted: this.access().isTrusted }
-      return await restores.replace(set, await unpackTar(context, tar, { set, target, operation }), operation)
+      return await restores.replace(set, await unpackTar(context, tar, { set, target, operation }), operation, {})
     } finally {
       await clearIncoming(set)
     }
@@ -243,7 +241,7 @@ export class OrderRun {
     const address = offsiteAddress(context, set, repository)
     const listed = await withOffsite(context, { set, address, signal }, offsite => listSnapshots(offsite, signal))
     return {
-      offsite: newestOffsite(offsiteViews(listed, store.activeOf(set.lead.name)?.catalog.history), set.lead.name),
+      offsite: newestOffsite(offsiteViews(listed, store.activeOf(set.lead.name)?.catalog), set.lead.name),
     }
   }
 

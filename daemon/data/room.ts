@@ -3,6 +3,7 @@ import { statfs } from 'node:fs/promises'
 import { FleetError } from '../../protocol/index.ts'
 import { inBytes } from '../../rollout/index.ts'
 import type { DataContext } from './context.ts'
+import { run } from './programs.ts'
 
 const MIB = 1024 * 1024
 const WATCH_EVERY_MS = 50
@@ -53,4 +54,13 @@ export async function whileThereIsRoom<T>(
   } finally {
     clearInterval(timer)
   }
+}
+
+export async function diskUse(path: string, signal: AbortSignal): Promise<number> {
+  let kibibytes = 0
+  // It also fails if a file vanishes while it looks.
+  await run({ name: 'du', command: ['du', '-sk', '--', path], signal }, line => {
+    kibibytes ||= Number.parseInt(line, 10)
+  }).catch(() => undefined)
+  return 1024 * kibibytes
 }

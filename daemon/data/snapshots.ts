@@ -7,7 +7,7 @@ import { type Capture, capture, NOTES, stagingOf } from './capture.ts'
 import { dumpInto } from './commands.ts'
 import type { DataContext } from './context.ts'
 import { type DataSet, releaseOf } from './data-set.ts'
-import type { Operation } from './operations.ts'
+import { type Operation, unlessStalled } from './operations.ts'
 import { start } from './programs.ts'
 import type { Owner } from './repositories/owner.ts'
 import type { Repository } from './repositories/repository.ts'
@@ -41,9 +41,14 @@ export class Snapshots {
         const loss = purpose.reason === 'restore' ? undefined : await driver.data?.loss()
         if (loss !== undefined) throw new FleetError('refused', loss)
       }
-      const repository = await this.open(set, operation)
-      const captured = set.settings?.dump === undefined ? await capture(this.context, set, operation) : undefined
-      return await this.store(set, repository, { ...purpose, captured }, operation)
+      await assertRestic(operation.signal)
+      // The repository is created or checked while the files are copied.
+      const opening = this.owner.writable(set, operation.signal)
+      const capturing = set.settings?.dump === undefined ? capture(this.context, set, operation) : undefined
+      await Promise.allSettled([opening, capturing])
+      const [repository, captured] = [await opening, await capturing]
+      const store = (each: Operation): Promise<Taken> => this.store(set, repository, { ...purpose, captured }, each)
+      return await (captured ? store(operation) : unlessStalled(operation, 'data.dump', store))
     } catch (error) {
       const { code, message } = toFleetError(error)
       throw new FleetError(code, `cannot take a snapshot of ${set.lead.name}: ${message}`, { cause: error })
@@ -63,10 +68,17 @@ export class Snapshots {
     { signal: outer, report }: Operation,
   ): Promise<Taken> {
     const { lead, apps, stack, settings } = set
-    const { group, history, snapshots } = repository.catalog
+    const { group, snapshots } = repository.catalog
     const [kind, release, at] = [captured ? 'files' : 'dump', releaseOf(lead), captured?.at ?? wallClock()] as const
     const others = apps.filter(app => app !== lead).map(({ name }) => name)
-    const tags = { app: lead.name, with: others, group, release: release ?? [], reason: purpose.reason, history }
+    const tags = {
+      app: lead.name,
+      with: others,
+      group,
+      release: release ?? [],
+      reason: purpose.reason,
+      source: repository.id,
+    }
     const parent = snapshots.findLast(each => each.kind === kind)?.id
     const args = backupArguments({ at, host: this.context.hostName, tags, parent })
     const source = captured ? ['apps', 'volumes', NOTES] : ['--stdin', `--stdin-filename=${DUMP}`]

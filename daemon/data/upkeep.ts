@@ -25,6 +25,7 @@ import { Copies } from './repositories/copies.ts'
 import { sizeOf } from './repositories/files.ts'
 import { repair } from './repositories/repair.ts'
 import type { Repository } from './repositories/repository.ts'
+import { expireAside, expireIncoming } from './restore/incoming.ts'
 import { readJournal } from './restore/swap.ts'
 
 const CHECK_EVERY_MS = 30_000
@@ -69,7 +70,7 @@ export class Upkeep {
 
   /** Says why an app's snapshots are not as its settings ask. */
   problems(app: string): string[] {
-    const set = this.parts.sets.recent().find(({ writers }) => writers.some(({ name }) => name === app))
+    const set = this.parts.sets.recent().find(({ apps }) => apps.some(({ name }) => name === app))
     const repository = set && this.parts.store.activeOf(set.lead.name)
     const ofChores = [
       `snapshot ${set?.lead.name}`,
@@ -266,14 +267,14 @@ export class Upkeep {
 
   /** Deletes the copies that nothing needs any more. */
   private async tidy(): Promise<void> {
-    const { context, operations, restores, sets } = this.parts
-    await restores.expire(undefined)
+    const { context, operations, sets } = this.parts
+    await expireAside(context)
     const root = workRoot(context)
     for (const work of ((await unlessMissing(readdir(root))) ?? []).map(name => join(root, name)))
       await operations.run([basename(work)], async () => {
         const set = sets.find(basename(work))
         if (set?.work !== work && (await readJournal(work)) === undefined) return erase(work)
-        await restores.expire(work)
+        await expireIncoming({ work })
         if (set?.settings === undefined) await dropStaging({ work })
       })
   }

@@ -24,8 +24,8 @@ export const offsiteSnapshotSchema = z.object({
   apps: z.array(z.string().max(256)).max(LIMITS.layers),
   release: z.string().max(512).nullable(),
   reason: z.string().max(256).nullable(),
-  /** Whether it is a copy of a snapshot that the app's host has taken or taken over. */
-  isOwn: z.boolean(),
+  /** If the app's present host took it, the time when that began to take snapshots. */
+  ownSince: time.nullable(),
 })
 export type OffsiteSnapshot = z.infer<typeof offsiteSnapshotSchema>
 
@@ -44,16 +44,18 @@ export type DataResult = z.infer<typeof dataResultSchema>
 
 const hostSchema = z.object({ node: nodeId, name: z.string() })
 
-const repositoryViewSchema = catalogSchema.pick({ group: true, app: true, apps: true, stack: true }).extend({
-  repository: repositoryId,
-  isDamaged: z.boolean(),
-  /** The host that took the snapshots. */
-  owner: hostSchema.extend({ reachable: z.boolean() }),
-  /** The repository's key, encrypted for each operator, in base64. */
-  sealedKeys: list(z.object({ operator: publicKey, sealed: z.string() })),
-  /** Oldest first. `hosts` have the snapshot whole, and may include the owner. */
-  snapshots: list(snapshotSchema.omit({ sequence: true }).extend({ hosts: list(hostSchema) })),
-})
+const repositoryViewSchema = catalogSchema
+  .pick({ group: true, app: true, apps: true, stack: true, since: true })
+  .extend({
+    repository: repositoryId,
+    isDamaged: z.boolean(),
+    /** The host that took the snapshots. */
+    owner: hostSchema.extend({ reachable: z.boolean() }),
+    /** The repository's key, encrypted for each operator, in base64. */
+    sealedKeys: list(z.object({ operator: publicKey, sealed: z.string() })),
+    /** Oldest first. `hosts` have the snapshot whole, and may include the owner. */
+    snapshots: list(snapshotSchema.omit({ sequence: true }).extend({ hosts: list(hostSchema) })),
+  })
 export type RepositoryView = z.infer<typeof repositoryViewSchema>
 export type SnapshotView = RepositoryView['snapshots'][number]
 

@@ -30,11 +30,9 @@ export type Snapshot = z.infer<typeof snapshotSchema>
 /** Describes a restic repository. Only the host that signs it ever writes to that repository. */
 export const catalogSchema = z.object({
   repository: repositoryId,
-  /** The first repository of those that have continued each other, as the app went from host to host. */
-  history: repositoryId,
-  /** The last few of those, each with the last catalog that was taken over. */
-  continues: z.array(z.object({ repository: repositoryId, sequence: counter })).max(16),
   sequence: counter,
+  /** When the repository was made. */
+  since: time,
   /** `damaged`: files are lost, so nothing is added. `deleted`: this only tells holders to delete their copies. */
   state: z.enum(['active', 'damaged', 'deleted']),
   group: label,
@@ -72,7 +70,12 @@ export type SnapshotSource = z.infer<typeof snapshotSourceSchema>
 const dataActionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('snapshot') }),
   /** `prepare` does all that a restore does before it stops the app. */
-  z.object({ type: z.enum(['restore', 'prepare']), source: snapshotSourceSchema }),
+  z.object({
+    type: z.enum(['restore', 'prepare']),
+    source: snapshotSourceSchema,
+    /** Takes no snapshot of the present data first. */
+    allowDataLoss: z.literal(true).optional(),
+  }),
   /** Without `source`, the present data. */
   z.object({ type: z.literal('export'), source: snapshotSourceSchema.nullable() }),
   /** With `volume`, the tar replaces only that volume. */

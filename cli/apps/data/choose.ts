@@ -28,9 +28,9 @@ export interface Candidate {
   readonly reason: string | null
   /** The name of the host that took it. */
   readonly host: string
-  /** Whether it is of the data that the app has now, and not of a lost host's or fleet's. */
-  readonly isOwn: boolean
-  /** Whether it is of the app at all. An offsite repository may have those of others. */
+  /** If it is of the data that the app has now, and not of a lost host's or fleet's, when those snapshots began. */
+  readonly ownSince: number | null
+  /** Whether it is of the app at all. It may be of another replica, or in an offsite repository of any app. */
   readonly isOfApp: boolean
   readonly repository?: RepositoryView
 }
@@ -69,14 +69,14 @@ export function originOf(from: string | undefined, { group, app }: Pick<Place, '
 
 export const candidatesIn = (repositories: readonly RepositoryView[], node: NodeId | undefined): Candidate[] =>
   repositories.flatMap(repository => {
-    const { group, app, owner, snapshots } = repository
+    const { group, app, owner, since, snapshots } = repository
     return snapshots.map(({ id, at, release, reason }) => ({
       source: { type: 'fleet', group, app, repository: repository.repository, snapshot: id } as const,
       at,
       release,
       reason,
       host: owner.name,
-      isOwn: owner.node === node,
+      ownSince: owner.node === node ? since : null,
       isOfApp: true,
       repository,
     }))
@@ -91,9 +91,12 @@ export async function candidatesFor(
 ): Promise<Candidate[]> {
   if (origin.type === 'fleet') {
     const { repositories } = await readData(context, origin.group, origin.app)
-    const isOtherApp = origin.app !== place.app
-    return candidatesIn(repositories, place.node)
-      .map(each => ({ ...each, isOwn: each.isOwn && !isOtherApp }))
+    const isSameApp = origin.app === place.app && origin.group === place.group
+    return candidatesIn(repositories, isSameApp ? place.node : undefined)
+      .map(each => ({
+        ...each,
+        isOfApp: !isSameApp || !place.replicas?.some(({ node }) => node === each.repository!.owner.node),
+      }))
       .sort((a, b) => a.at - b.at)
   }
   const { repository } = origin
@@ -103,19 +106,20 @@ export async function candidatesFor(
     signOrder(signer, place, { type: 'list-offsite', repository }),
   )
   const ofApp = offsite.filter(({ app, apps }) => app === place.app || apps.includes(place.app))
-  const ofGroup = ofApp.filter(({ group, isOwn }) => group === place.group && !isOwn)
+  const ofGroup = ofApp.filter(({ group, ownSince }) => group === place.group && ownSince === null)
   // Another group's snapshots count only if this one had none before.
   const counted = ofGroup.length > 0 ? ofApp.filter(({ group }) => group === place.group) : ofApp
   return offsite.map(each => {
-    const { id, at, release, reason, host, isOwn } = each
+    const { id, at, release, reason, host, ownSince } = each
     return {
       source: { type: 'offsite', repository, snapshot: id },
       at,
       release,
       reason,
       host,
-      isOwn,
-      isOfApp: counted.includes(each),
+      ownSince,
+      isOfApp:
+        counted.includes(each) && !(each.group === place.group && place.replicas?.some(({ name }) => name === host)),
     }
   })
 }
@@ -140,14 +144,10 @@ export function chooseSnapshot(
       : new FleetError('bad-input', `several snapshots start with ${prefix}; ${see}`)
   }
   const ofApp = candidates.filter(({ isOfApp }) => isOfApp)
-  const [own, usable] = [ofApp.filter(({ isOwn }) => isOwn), ofApp.filter(({ reason }) => reason !== 'restore')]
-  const began = own[0]?.at ?? now
-  const isNew = now - began < NEW_FOR_MS && !own.some(({ reason }) => reason === 'restore')
-  // A host that has taken snapshots since then runs another replica, and was not replaced by this one.
-  const goesOn = ({ host, repository }: Candidate): boolean =>
-    usable.some(each => !each.isOwn && each.host === host && each.repository === repository && each.at > began)
-  const earlier = usable.findLast(each => !each.isOwn && !goesOn(each))
-  const chosen = (isNew ? earlier : undefined) ?? usable.findLast(({ isOwn }) => isOwn) ?? usable.at(-1)
+  const own = ofApp.filter(({ ownSince }) => ownSince !== null)
+  const usable = ofApp.filter(({ reason }) => reason !== 'restore')
+  const isNew = now - (own[0]?.ownSince ?? now) < NEW_FOR_MS && !own.some(({ reason }) => reason === 'restore')
+  const chosen = usable.findLast(({ ownSince }) => (ownSince === null) === isNew) ?? usable.at(-1)
   if (chosen !== undefined) return chosen
   throw new FleetError(
     'not-found',

@@ -42,7 +42,13 @@ export const DATA: Group = {
     {
       usage: 'restore <app> [snapshot]',
       summary: 'Take a snapshot of the present data, and replace that with an earlier one',
-      flags: [...APP, NODE, FROM, SIGN],
+      flags: [
+        ...APP,
+        NODE,
+        FROM,
+        { flags: '--allow-data-loss', help: 'take no snapshot of the present data, if that is too damaged for one' },
+        SIGN,
+      ],
       example: `fleetctl data restore db 4f2a91c0
   fleetctl data restore db --group staging --from prod
     gives staging the newest snapshot of production`,

@@ -7,7 +7,7 @@ import { candidatesIn, chooseSnapshot, readData } from './choose.ts'
 import { groupsOf } from './list.ts'
 import { type DataFlags, giveOrder } from './operate.ts'
 
-type Flags = DataFlags & { readonly all?: true; readonly allowDataLoss?: true }
+type Flags = DataFlags & { readonly all?: true }
 
 /** The hosts to order: the owner, which tells its holders, or else each holder. */
 function hostsOf({ owner, snapshots }: RepositoryView): Pick<RepositoryView['owner'], 'node' | 'name'>[] {

@@ -36,6 +36,7 @@ export interface DataFlags {
   readonly node?: string
   readonly from?: string
   readonly sign?: string
+  readonly allowDataLoss?: true
 }
 
 /** Saves the order if --sign asks for that, and otherwise carries it out and reports the result. */
@@ -125,11 +126,9 @@ function describeResult(
   }
   if (action.type === 'delete-snapshot') return `deleted snapshot ${shortId(action.snapshot)} of ${app}`
   if (action.type === 'delete-repositories') return `deleted the snapshots of ${app} on ${host}`
-  const before =
-    id === undefined
-      ? `the data from before stays for 7 days in ${plain(keptAt ?? 'its data directory')}`
-      : `to undo that, run "fleetctl data restore ${app} ${id}"`
-  return `replaced the data of ${app} on ${host}; ${before}`
+  const replaced = `replaced the data of ${app} on ${host}`
+  if (id !== undefined) return `${replaced}; to undo that, run "fleetctl data restore ${app} ${id}"`
+  return keptAt === undefined ? replaced : `${replaced}; what was there stays for 7 days in ${plain(keptAt)}`
 }
 
 /** Returns what is wrong with the app on the order's host, if it does not become healthy. */
@@ -192,7 +191,13 @@ export async function restore(
   const [signer, place] = await locate(context, name, flags)
   const chosen = await choose(context, signer, place, wanted, flags.from)
   announce(context, `restoring ${describeCandidate(chosen)}`)
-  return giveOrder(context, signer, place, { type: 'restore', source: chosen.source }, flags)
+  return giveOrder(
+    context,
+    signer,
+    place,
+    { type: 'restore', source: chosen.source, ...(flags.allowDataLoss && { allowDataLoss: true }) },
+    flags,
+  )
 }
 
 export async function exportData(

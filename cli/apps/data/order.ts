@@ -31,6 +31,8 @@ export interface Place {
   readonly app: string
   readonly node: NodeId
   readonly name: string
+  /** The other hosts that run the app. */
+  readonly replicas?: readonly { readonly node: NodeId; readonly name: string }[]
 }
 
 /** Lists the hosts that run an app, or the one of them that is `named`. */
@@ -62,7 +64,7 @@ export async function placesOf(
   )
   if (old !== undefined)
     throw new FleetError('refused', `fleetd ${old.version} on ${old.name} is too old for this command; upgrade it`)
-  return up.map(({ node, name }) => ({ group, app, node, name }))
+  return up.map(({ node, name }) => ({ group, app, node, name, replicas: running.filter(each => each.node !== node) }))
 }
 
 export async function placeOf(context: Context, app: AppView, named: string | undefined): Promise<Place> {

@@ -132,7 +132,9 @@ export async function rollback(
     if (flags.sign === undefined) announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
     return goBack(context, signer, { group, app: name, generation: rollout.generation }, { ...flags, report })
   }
-  const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
+  // A release that failed is gone already, but what it did to the data is not.
+  const isDataOnly = withData && rollout !== null && target !== null
+  const image = to !== undefined ? releaseNamed(app, to) : isDataOnly ? target : previousOf(app)
   const from = (isActive ? rollout.image : settledTarget(app)) ?? image
   const isInPlace = app.hosts.every(host => !host.reachable || host.digest === image.digest)
   if (image.digest === from.digest && isInPlace && flags.export === undefined && !withData) {

@@ -101,6 +101,12 @@ export async function rollback(context: Context, name: string, given: Flags & on
   if (running !== undefined) return undo(context, signer, running, flags)
   const last = Math.max(...stack.apps.map(app => app.stack?.lastChange?.deploy ?? 0))
   const changed = stack.apps.filter(app => app.stack?.lastChange?.deploy === last)
+  const failed = stack.apps.find(app => (app.rollout?.generation ?? 0) >= last)
+  if (withData && failed !== undefined)
+    throw new FleetError(
+      'refused',
+      `the last deploy of stack ${name} failed; to restore the data from before it, run "fleetctl rollback ${failed.app} --with-data"`,
+    )
   const previousOf = (app: AppView) => app.stack!.lastChange!.previous
   if (
     stack.apps.every(app => (changed.includes(app) ? previousOf(app) === null : !isDeployed(app))) ||

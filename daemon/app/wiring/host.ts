@@ -120,7 +120,12 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const { services, promises, drift, secrets, evidence } = shared
   node.documents.onPolicyChange(layers.consentChanged)
   const consents = await createConsents(node, config.name, layers.consentChanged)
-  const jobs = createJobs(node, { layers, ledger, isOutOfService: state.isOutOfService })
+  const jobs = createJobs(node, {
+    layers,
+    ledger,
+    isOutOfService: state.isOutOfService,
+    beforePreDeploy: (...run) => data.planSnapshots.beforePreDeploy(...run),
+  })
   const privateNetwork = await openNetwork(context)
   const releaseServices = (): void => {
     for (const [name, driver] of layers.drivers) services.release(name, driver.settings().services)
@@ -176,7 +181,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     onChange,
   })
   const manifest: AppPeers['manifest'] = (image, signal) => appPeers.manifest(image, signal)
-  const data = await createAppData({
+  const data: AppData = await createAppData({
     node,
     network: memberNetwork,
     hostName: config.name,
@@ -188,6 +193,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     limits: live.settings,
     manifest,
     coDeployed: isolation.coDeployed,
+    assertConsent: consents.demand,
     isUpdating: app => layers.all.some(layer => layer.name === app && layer.holdsPermit()),
     onChange: health.changed,
   })

@@ -1,7 +1,6 @@
 // The files of a restic repository. Each is written once, and all but `config` are named by their SHA-256.
-import { createHash } from 'node:crypto'
-import { createReadStream } from 'node:fs'
-import { link, mkdir, readdir, stat } from 'node:fs/promises'
+import { createHash, type Hash } from 'node:crypto'
+import { type FileHandle, link, mkdir, open, readdir, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import { unlessMissing } from '../../base/state/index.ts'
@@ -38,11 +37,29 @@ export const parseList = (bytes: Buffer): RepositoryFile[] =>
 
 export const sizeOf = (files: readonly RepositoryFile[]): number => files.reduce((sum, { size }) => sum + size, 0)
 
+/** Spare buffers for reading. A new one for each piece would swell the daemon until its next garbage collection. */
+const buffers: Buffer[] = []
+
+/** Adds a file's content to a hash, and returns its size. */
+export async function hashInto(hash: Hash, file: FileHandle, signal?: AbortSignal): Promise<number> {
+  const buffer = buffers.pop() ?? Buffer.allocUnsafe(256 * 1024)
+  try {
+    for (let size = 0; ; signal?.throwIfAborted()) {
+      const { bytesRead } = await file.read(buffer, 0, buffer.length, size)
+      if (bytesRead === 0) return size
+      hash.update(buffer.subarray(0, bytesRead))
+      size += bytesRead
+    }
+  } finally {
+    if (buffers.length < 2) buffers.push(buffer)
+  }
+}
+
 /** Undefined if the file cannot be read. */
 export async function digestOf(path: string, signal?: AbortSignal): Promise<Digest | undefined> {
-  const hash = createHash('sha256')
   try {
-    for await (const piece of createReadStream(path, { highWaterMark: 256 * 1024, signal })) hash.update(piece)
+    const [hash, file] = [createHash('sha256'), await open(path)]
+    await hashInto(hash, file, signal).finally(() => file.close())
     return hash.digest('hex') as Digest
   } catch (error) {
     if (['ENOENT', 'EIO', 'EISDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined

@@ -95,8 +95,7 @@ export class Owner {
         await repository.write('key', key)
         const catalog: Catalog = {
           repository: id,
-          history: id,
-          continues: [],
+          since: wallClock(),
           sequence: 0,
           state: 'active',
           group: node.labels().group,

@@ -56,9 +56,13 @@ export class RepositoryStore {
   /** The repository that this host adds an app's snapshots to. */
   activeOf(app: string): Repository | undefined {
     const { group } = this.context.node.labels()
+    // The app's settings say where snapshots go, so they must not govern those of an app with other deployers.
+    const isGoverned = (apps: readonly string[]): boolean =>
+      apps.length === 1 || (this.context.coDeployed(app, undefined, apps) ?? apps).length === apps.length
     const isActive = ({ catalog }: Repository): boolean =>
-      catalog.app === app && catalog.group === group && catalog.state === 'active'
-    return this.all().find(repository => isActive(repository) && this.isOwn(repository))
+      catalog.app === app && catalog.group === group && catalog.state === 'active' && isGoverned(catalog.apps)
+    const active = this.all().filter(repository => isActive(repository) && this.isOwn(repository))
+    return active.sort((a, b) => a.catalog.since - b.catalog.since).at(-1)
   }
 
   /** Returns a repository, which has no catalog if it is new. */

@@ -3,13 +3,14 @@ import { createHash } from 'node:crypto'
 import { type FileHandle, mkdir, open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Digest, FleetError, type NodeId } from '../../../protocol/index.ts'
+import { HEADROOM } from '../../../rollout/index.ts'
 import { diskError, syncDirectory, unlessMissing } from '../../base/state/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Throttles } from '../../images/index.ts'
 import type { Channel } from '../../network/index.ts'
 import type { DataContext } from '../context.ts'
 import { assertRoom, roomAt } from '../room.ts'
-import { MAX_LIST_BYTES, pathIn, type RepositoryFile, sizeOf } from './files.ts'
+import { hashInto, MAX_LIST_BYTES, pathIn, type RepositoryFile, sizeOf } from './files.ts'
 import type { Repository } from './repository.ts'
 import type { RepositoryStore } from './store.ts'
 import { FILE_HEADER, FILE_REQUEST, FILES_SERVICE, REQUEST_TIMEOUT_MS } from './wire.ts'
@@ -50,9 +51,9 @@ export function serveFiles({ network, throttles, signal }: DataContext, store: R
     await channel.send(FILE_HEADER.encode({ size }))
     for (let at = offset; at < size; ) {
       const length = await throttles.up.take(channel.peer, Math.min(PIECE_BYTES, size - at), signal)
-      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, at)
+      const { buffer, bytesRead } = await file.read(channel.memory.take(HEADROOM + length), HEADROOM, length, at)
       if (bytesRead < length) throw new FleetError('corrupt', 'the file has shrunk')
-      await channel.send(buffer)
+      await channel.send(buffer.subarray(HEADROOM, HEADROOM + length), HEADROOM)
       at += length
     }
   }
@@ -94,11 +95,7 @@ async function receive(
   const [file, hash] = [await open(partial, 'a+', 0o600), createHash('sha256')]
   let isWhole = false
   try {
-    let offset = 0
-    for await (const piece of file.createReadStream({ start: 0, autoClose: false })) {
-      hash.update(piece)
-      offset += piece.length
-    }
+    let offset = await hashInto(hash, file, signal)
     await channel.send(
       FILE_REQUEST.encode({ repository: repository.id, kind: wanted.kind, digest: wanted.digest, offset }),
     )

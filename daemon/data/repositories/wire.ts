@@ -47,12 +47,6 @@ export const VERIFY = defineRpc('snapshot-verify', {
   response: message(z.array(verdictOnCopySchema).max(MAX_LISTED).nullable()),
 })
 
-/** Asks a host to do what a plan needs of its data before any host switches. The answer says whether it is done. */
-export const PREPARE = defineRpc('snapshot-prepare', {
-  request: message(z.object({ app: label, generation: counter })),
-  response: message(z.boolean()),
-})
-
 /** A channel on which each request is answered by a header and then the file's bytes. */
 export const FILES_SERVICE = 'snapshot-files'
 export const FILE_REQUEST = message(

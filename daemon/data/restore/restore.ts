@@ -1,30 +1,31 @@
 // Replaces a data set's files. All that can fail for lack of room or for damage happens before the apps stop.
 import { createReadStream, existsSync } from 'node:fs'
-import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { type DataResult, type Digest, FleetError, type SnapshotSource, toFleetError } from '../../../protocol/index.ts'
-import { erase } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
-import { unlessMissing } from '../../base/state/index.ts'
 import { type Capture, dropStaging, makeDirectory, stagingOf, withLiveCopy } from '../capture.ts'
 import { loadFrom } from '../commands.ts'
 import type { DataContext } from '../context.ts'
-import type { Copier } from '../copy/copier.ts'
-import { type DataSet, workRoot } from '../data-set.ts'
+import type { DataSet } from '../data-set.ts'
 import type { Operation } from '../operations.ts'
-import { run } from '../programs.ts'
-import type { Repository } from '../repositories/repository.ts'
 import { hasRestic } from '../restic.ts'
-import { assertRoom } from '../room.ts'
+import { assertRoom, diskUse } from '../room.ts'
 import { DUMP, type Snapshots, type Taken } from '../snapshots.ts'
+import { clearIncoming, incomingOf, markPrepared, setAside, unmarkPrepared, usesOfPrepared } from './incoming.ts'
 import { type Layout, layoutOf } from './layout.ts'
 import { isDump, type SourceAccess, type Sources } from './sources.ts'
-import { isRenamed, readJournal, swap, writeJournal, writeRestored } from './swap.ts'
+import {
+  isRenamed,
+  type Restored,
+  readJournal,
+  readRestored,
+  replacedOf,
+  swap,
+  writeJournal,
+  writeRestored,
+} from './swap.ts'
 
 const HELD = 'its data is being restored'
-const KEPT_ASIDE_MS = 7 * 24 * 3_600_000
-/** How long a snapshot that was unpacked for a plan waits for that plan. */
-const PREPARED_MS = 24 * 3_600_000
 
 /** A restore that a rollout asks for. */
 export interface ForPlan {
@@ -35,14 +36,22 @@ export interface ForPlan {
   readonly until?: { readonly app: string; readonly image: Digest } | undefined
 }
 
-export const incomingOf = ({ work }: Pick<DataSet, 'work'>): string => join(work, 'incoming')
-const preparedOf = ({ work }: Pick<DataSet, 'work'>): string => join(work, 'prepared')
-const asideRoot = (context: DataContext): string => join(dirname(workRoot(context)), '.aside')
+export interface RestoreOptions {
+  readonly plan?: ForPlan
+  /** Takes no snapshot of the present data, which may be too damaged for one. */
+  readonly allowDataLoss?: true | undefined
+}
 
-export async function clearIncoming(set: Pick<DataSet, 'work'>): Promise<void> {
-  if (await readJournal(set.work)) return
-  for (const path of [preparedOf(set), incomingOf(set), join(set.work, 'replaced'), join(set.work, 'import.tar')])
-    await erase(path)
+const referenceTo = (taken: Taken | undefined): Restored['before'] =>
+  taken === undefined ? null : { repository: taken.repository.id, snapshot: taken.snapshot.id }
+
+function cannotSave(error: unknown): never {
+  const { code, message } = toFleetError(error)
+  if (code === 'conflict') throw error
+  throw new FleetError(
+    code,
+    `cannot save the present data first: ${message}; "fleetctl data restore --allow-data-loss" goes on without that`,
+  )
 }
 
 export class Restores {
@@ -61,19 +70,17 @@ export class Restores {
 
   /** Unpacks a snapshot, unless that was the last thing done. */
   async prepare(set: DataSet, source: SnapshotSource, access: SourceAccess, operation: Operation): Promise<void> {
-    const mark = JSON.stringify([source.repository, source.snapshot])
-    const catalog = source.type === 'fleet' ? this.sources.catalogOf(source) : undefined
-    if (catalog !== undefined && (await unlessMissing(readFile(preparedOf(set), 'utf8'))) === mark)
-      return access.assertMayRead(catalog)
+    const prepared = source.type === 'fleet' ? await usesOfPrepared(set, source) : undefined
+    if (prepared !== undefined) return access.assertMayRead(prepared)
     try {
-      await this.sources.unpack(source, access, { set, target: await this.begin(set), operation })
+      const uses = await this.sources.unpack(source, access, { set, target: await this.begin(set), operation })
       if (!(await isDump(incomingOf(set)))) await layoutOf(set, incomingOf(set))
       else if (set.settings?.load === undefined)
         throw new FleetError(
           'refused',
           `the snapshot is a dump, and the release of ${set.lead.name} has no data.load command`,
         )
-      await writeFile(preparedOf(set), mark)
+      await markPrepared(set, source, uses)
     } catch (error) {
       await clearIncoming(set)
       throw error
@@ -81,62 +88,51 @@ export class Restores {
   }
 
   /** Puts in place what `prepare` has unpacked. */
-  async finish(set: DataSet, operation: Operation, plan?: ForPlan): Promise<DataResult> {
-    if (!(await isDump(incomingOf(set))))
-      return this.replace(set, await layoutOf(set, incomingOf(set)), operation, plan)
-    try {
-      const { snapshot } = await this.snapshots.take(set, { reason: 'restore' }, operation)
-      operation.report({ step: 'loading the dump' })
-      await loadFrom(set.lead, createReadStream(join(incomingOf(set), DUMP)), operation.signal).catch(error => {
-        const { code, message } = toFleetError(error)
-        throw new FleetError(code, `${message}; snapshot ${snapshot.id.slice(0, 8)} has the data from before`)
-      })
-      if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, undo: null })
-      return { snapshot }
-    } finally {
-      await clearIncoming(set)
-    }
+  async finish(set: DataSet, operation: Operation, options: RestoreOptions): Promise<DataResult> {
+    return (await isDump(incomingOf(set)))
+      ? this.load(set, operation, options).finally(() => clearIncoming(set))
+      : this.replace(set, await layoutOf(set, incomingOf(set)), operation, options)
   }
 
-  /** Stops the apps, keeps their present data, puts the new in its place, and starts them. */
+  /** Stops the apps, saves their present data, puts the new in its place, and starts them. */
   async replace(
     set: DataSet,
     { replacements, unchanged }: Layout,
     operation: Operation,
-    plan?: ForPlan,
+    { plan, allowDataLoss }: RestoreOptions,
   ): Promise<DataResult> {
     const { context } = this
-    const holdOf = (app: string): { reason: string; until?: Digest } =>
-      app === plan?.until?.app ? { reason: HELD, until: plan.until.image } : { reason: HELD }
+    const stop = async (): Promise<void> => {
+      operation.report({ step: 'stopping the app' })
+      for (const { name, control } of set.writers)
+        await control.hold(name === plan?.until?.app ? { reason: HELD, until: plan.until.image } : { reason: HELD })
+    }
     let isSwapped = false
     try {
-      await erase(preparedOf(set))
-      for (const each of replacements)
-        if (!(await isRenamed(each)) && existsSync(each.to)) await this.assertFits(each.from, each.to, operation)
-      const repository = (await hasRestic(operation.signal)) ? await this.snapshots.open(set, operation) : undefined
-      const captured = await withLiveCopy(context, set, operation, async (copier): Promise<Capture> => {
-        if (repository !== undefined) await this.assertKeepingFits(repository, copier)
-        operation.report({ step: 'stopping the app' })
-        for (const { name, control } of set.writers) await control.hold(holdOf(name))
-        const at = wallClock()
-        const { bytes } = await copier.pass({ stillSince: at, ...(repository === undefined && { isDurable: true }) })
-        return { at, bytes, pauseMs: 0 }
-      })
-      const taken: Taken | undefined =
-        repository && (await this.snapshots.store(set, repository, { reason: 'restore', captured }, operation))
-      const keptAt = taken === undefined ? await this.setAside(set) : undefined
-      const undo =
-        taken === undefined || plan?.isUndo ? null : { repository: taken.repository.id, snapshot: taken.snapshot.id }
+      await unmarkPrepared(set)
+      for (const { from, to } of replacements)
+        if (existsSync(to) && !(await isRenamed({ from, to })))
+          await assertRoom(context, to, (await diskUse(from, operation.signal)) - (await diskUse(to, operation.signal)))
+      const taken = allowDataLoss
+        ? await stop().then(() => undefined)
+        : await this.stopAndSave(set, stop, operation).catch(cannotSave)
+      let keptAt =
+        taken === undefined && !allowDataLoss ? await setAside(context, set.lead.name, stagingOf(set)) : undefined
+      if (keptAt !== undefined) await dropStaging(set)
+      const state = plan?.isUndo ? 'undone' : 'replaced'
       const journal = {
         apps: set.writers.map(({ name }) => name),
         volumes: [...set.volumes.values()],
         replacements: [...replacements],
-        ...(plan && { restored: { generation: plan.generation, undo } }),
+        ...(plan && {
+          restored: { generation: plan.generation, state, before: referenceTo(taken) } satisfies Restored,
+        }),
       }
       operation.report({ step: 'putting the data in place' })
       await writeJournal(set.work, journal)
       await swap(context, set.work, journal)
       isSwapped = true
+      if (allowDataLoss) keptAt = await setAside(context, set.lead.name, replacedOf(set.work))
       const warnings = unchanged.length === 0 ? [] : [`nothing was restored for ${unchanged.slice(0, 8).join(', ')}`]
       return { ...(taken ? { snapshot: taken.snapshot } : { keptAt }), warnings }
     } finally {
@@ -167,41 +163,42 @@ export class Restores {
     if (hold?.reason === HELD && (hold.until === undefined || !this.context.isUpdating(app))) await control!.release()
   }
 
-  /** Deletes what has been kept long enough. */
-  async expire(work: string | undefined): Promise<void> {
-    const isOlder = async (path: string, ms: number): Promise<boolean> =>
-      Date.now() - ((await unlessMissing(stat(path)))?.ctimeMs ?? 0) > ms
-    if (work !== undefined)
-      return (await isOlder(preparedOf({ work }), PREPARED_MS)) ? clearIncoming({ work }) : undefined
-    const root = asideRoot(this.context)
-    for (const name of (await unlessMissing(readdir(root))) ?? [])
-      if (await isOlder(join(root, name), KEPT_ASIDE_MS)) await erase(join(root, name))
+  /** Without restic, the data stays in the staging directory. */
+  private async stopAndSave(set: DataSet, stop: () => Promise<void>, operation: Operation): Promise<Taken | undefined> {
+    const { context, snapshots } = this
+    const repository = (await hasRestic(operation.signal)) ? await snapshots.open(set, operation) : undefined
+    const captured = await withLiveCopy(context, set, operation, async (copier): Promise<Capture> => {
+      // restic stores what has changed since the last snapshot. That is everything, if there is none.
+      const isFirst = repository?.catalog.snapshots.every(({ kind }) => kind !== 'files')
+      if (repository !== undefined)
+        await assertRoom(context, repository.path, isFirst ? (await copier.pass({ stillSince: null })).bytes : 0)
+      await stop()
+      const at = wallClock()
+      const { bytes } = await copier.pass({ stillSince: at, ...(repository === undefined && { isDurable: true }) })
+      return { at, bytes, pauseMs: 0 }
+    })
+    return repository && snapshots.store(set, repository, { reason: 'restore', captured }, operation)
   }
 
-  /** restic stores at most what has changed since the last snapshot. That is all of it, if there is none. */
-  private async assertKeepingFits(repository: Repository, copier: Copier): Promise<void> {
-    const isFirst = !repository.catalog.snapshots.some(({ kind }) => kind === 'files')
-    await assertRoom(this.context, repository.path, isFirst ? (await copier.pass({ stillSince: null })).bytes : 0)
+  private async load(set: DataSet, operation: Operation, { plan, allowDataLoss }: RestoreOptions): Promise<DataResult> {
+    const last = plan && (await readRestored(set.work))
+    // After a failed attempt, the present data is no longer that from before.
+    const isRetry = last !== undefined && last.generation === plan?.generation
+    const taken =
+      isRetry || allowDataLoss
+        ? undefined
+        : await this.snapshots.take(set, { reason: 'restore' }, operation).catch(cannotSave)
+    const before = isRetry ? last.before : referenceTo(taken)
+    if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, state: 'loading', before })
+    operation.report({ step: 'loading the dump' })
+    await loadFrom(set.lead, createReadStream(join(incomingOf(set), DUMP)), operation.signal).catch(error => {
+      const { code, message } = toFleetError(error)
+      throw new FleetError(
+        code,
+        before === null ? message : `${message}; snapshot ${before.snapshot.slice(0, 8)} has the data from before`,
+      )
+    })
+    if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, state: 'loaded', before })
+    return taken === undefined ? {} : { snapshot: taken.snapshot }
   }
-
-  /** For data that is copied into place, since it is on another disk. */
-  private async assertFits(from: string, to: string, { signal }: Operation): Promise<void> {
-    await assertRoom(this.context, to, (await diskUse(from, signal)) - (await diskUse(to, signal)))
-  }
-
-  private async setAside(set: DataSet): Promise<string> {
-    const path = join(await makeDirectory(asideRoot(this.context)), `${set.lead.name}-${new Date().toISOString()}`)
-    await rename(stagingOf(set), path)
-    await dropStaging(set)
-    return path
-  }
-}
-
-async function diskUse(path: string, signal: AbortSignal): Promise<number> {
-  let kibibytes = 0
-  // It also fails if a file vanishes while it looks.
-  await run({ name: 'du', command: ['du', '-sk', '--', path], signal }, line => {
-    kibibytes ||= Number.parseInt(line, 10)
-  }).catch(() => undefined)
-  return 1024 * kibibytes
 }

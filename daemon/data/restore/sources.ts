@@ -9,6 +9,7 @@ import {
   type SnapshotSource,
   type Statement,
   sha256,
+  type Use,
 } from '../../../protocol/index.ts'
 import { keyFromShares } from '../../../rollout/index.ts'
 import { NOTES } from '../capture.ts'
@@ -17,6 +18,7 @@ import { withCopier } from '../copy/copier.ts'
 import type { DataSet } from '../data-set.ts'
 import { offsiteAddress, withOffsite } from '../offsite.ts'
 import type { Operation } from '../operations.ts'
+import { usesOfCatalog } from '../repositories/holder.ts'
 import type { DataPeers, Located } from '../repositories/peers.ts'
 import { repair, takeCatalog } from '../repositories/repair.ts'
 import type { Repository } from '../repositories/repository.ts'
@@ -29,8 +31,8 @@ import { DUMP } from '../snapshots.ts'
 type FleetSource = Extract<SnapshotSource, { type: 'fleet' }>
 
 export interface SourceAccess {
-  /** Throws unless those who ask for the snapshot may read a repository with this catalog. */
-  assertMayRead(catalog: Catalog): void
+  /** Throws unless those who ask for the snapshot may deploy the apps that it is of. */
+  assertMayRead(uses: readonly Use[]): void
   /** The signed order, for which other hosts give out the key. */
   readonly order: Uint8Array | null
   readonly key: Uint8Array | null
@@ -55,32 +57,41 @@ export class Sources {
     private readonly peers: DataPeers,
   ) {}
 
-  /** Undefined unless this host has the repository. */
-  catalogOf({ repository }: FleetSource): Catalog | undefined {
-    return this.store.get(repository)?.catalog
-  }
-
-  /** Throws if the snapshot is damaged or does not fit. */
-  async unpack(source: SnapshotSource, access: SourceAccess, unpacking: Unpacking): Promise<void> {
+  /** Returns the apps whose data it is. Throws if the snapshot is damaged or does not fit. */
+  async unpack(source: SnapshotSource, access: SourceAccess, unpacking: Unpacking): Promise<Use[]> {
     const { set, target, operation } = unpacking
     const { signal } = operation
     await assertRestic(signal)
-    if (source.type === 'offsite') {
+    let uses: Use[] = []
+    if (source.type === 'fleet') uses = await this.restoreFromFleet(source, access, unpacking)
+    else {
       const address = offsiteAddress(this.context, set, source.repository)
       await withOffsite(this.context, { set, address, signal }, offsite =>
         this.restore(offsite, source.snapshot, undefined, unpacking),
-      )
-    } else {
-      const { repository, key } = await this.fetch(source, access, operation)
-      const isOwn = this.store.isOwn(repository)
-      const bytes = repository.catalog.snapshots.find(({ id }) => id === source.snapshot)?.bytes
-      await repository.withClone(clone =>
-        this.restore(localRepository(clone, key, set.work), source.snapshot, { bytes: bytes ?? 0, isOwn }, unpacking),
       )
     }
     const isTrusted = access.isTrusted || source.type === 'fleet'
     const job = { type: 'finish', path: target, notes: join(target, NOTES), isTrusted } as const
     await withCopier(this.context, job, signal, copier => copier.pass())
+    return uses
+  }
+
+  /** A copy that is fetched for this is deleted again, since its owner would not know of it. */
+  private async restoreFromFleet(source: FleetSource, access: SourceAccess, unpacking: Unpacking): Promise<Use[]> {
+    const { store } = this
+    const [before, hadFiles] = [store.get(source.repository), store.get(source.repository)?.hasFiles]
+    try {
+      const { repository, key } = await this.fetch(source, access, unpacking.operation)
+      const bytes = repository.catalog.snapshots.find(({ id }) => id === source.snapshot)?.bytes ?? 0
+      const known = { bytes, isOwn: store.isOwn(repository) }
+      await repository.withClone(clone =>
+        this.restore(localRepository(clone, key, unpacking.set.work), source.snapshot, known, unpacking),
+      )
+      return usesOfCatalog(repository.catalog)
+    } finally {
+      if (before === undefined) await store.remove(source.repository)
+      else if (!hadFiles) await before.inTurn(() => before.accept(before.statement!, 'key').then(() => before.sweep()))
+    }
   }
 
   private async restore(
@@ -123,7 +134,7 @@ export class Sources {
         'not-found',
         `no host that is up has snapshot ${source.snapshot.slice(0, 8)}; see "fleetctl data list ${source.app}"`,
       )
-    access.assertMayRead(statement.body)
+    access.assertMayRead(usesOfCatalog(statement.body))
     const key = await this.findKey(statement.body, access, locate, signal)
     const repository = await store.ensure(source.repository)
     if (!isHere) {

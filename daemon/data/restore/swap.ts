@@ -16,8 +16,10 @@ const RESTORED = 'restored.json'
 
 const restoredSchema = z.object({
   generation: fields.counter,
-  /** The snapshot of the data that was replaced. Null once that has been put back, or if there is none. */
-  undo: z.object({ repository: fields.repositoryId, snapshot: fields.digest }).nullable(),
+  /** Files are `replaced` and perhaps `undone` again. A dump is `loading` until it is `loaded`. */
+  state: z.enum(['replaced', 'undone', 'loading', 'loaded']),
+  /** The snapshot of the data from before. */
+  before: z.object({ repository: fields.repositoryId, snapshot: fields.digest }).nullable(),
 })
 /** The last restore that a plan asked for. */
 export type Restored = z.infer<typeof restoredSchema>
@@ -30,6 +32,9 @@ const journalSchema = z.object({
   restored: restoredSchema.optional(),
 })
 export type Journal = z.infer<typeof journalSchema>
+
+/** Holds what a swap has taken out of use. */
+export const replacedOf = (work: string): string => join(work, 'replaced')
 
 export const readJournal = (work: string): Promise<Journal | undefined> =>
   readRecord(PLAIN_FILES, join(work, JOURNAL), journalSchema, "check the app's data")
@@ -64,7 +69,7 @@ async function replace(context: DataContext, work: string, replacement: Replacem
   if (!existsSync(from)) return
   await assertNoLink(dirname(to))
   await mkdir(dirname(to), { recursive: true, mode: 0o755 })
-  const old = join(work, 'replaced', `${at}`)
+  const old = join(replacedOf(work), `${at}`)
   await mkdir(dirname(old), { recursive: true, mode: 0o700 })
   if (await isRenamed(replacement)) {
     await erase(old)

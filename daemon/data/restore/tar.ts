@@ -11,9 +11,11 @@ import { makeDirectory } from '../capture.ts'
 import type { DataContext } from '../context.ts'
 import { withCopier } from '../copy/copier.ts'
 import type { DataApp, DataSet } from '../data-set.ts'
+import { type Operation, unlessStalled } from '../operations.ts'
 import { endingWithDaemon, runUnpacker, start } from '../programs.ts'
 import { whileThereIsRoom } from '../room.ts'
 import { DUMP } from '../snapshots.ts'
+import { tarFileOf } from './incoming.ts'
 import { assertNoLink, type Layout, layoutOf } from './layout.ts'
 import { isDump, type Unpacking } from './sources.ts'
 
@@ -80,33 +82,37 @@ export async function unpackTar(
   { app, volume, input, isTrusted }: { app: DataApp; volume: string | null; input: Readable; isTrusted: boolean },
   { set, target, operation: { signal: outer, report } }: Unpacking,
 ): Promise<Layout> {
-  const shared = volume === null ? undefined : app.volumes.get(volume)
+  const volumes = new Map([...app.volumes].filter(([name]) => set.volumes.has(name)))
+  const shared = volume === null ? undefined : volumes.get(volume)
   const to = await resolved(shared ?? app.path)
   const own = volume === null || shared !== undefined ? undefined : join(to, 'volumes', volume)
   if (own !== undefined) {
     await assertNoLink(join(to, 'volumes'))
     if ((await lstat(own).catch(() => undefined))?.isDirectory() !== true) {
-      const names = [...app.volumes.keys(), ...(await readdir(join(to, 'volumes')).catch(() => []))]
+      const names = [...volumes.keys(), ...(await readdir(join(to, 'volumes')).catch(() => []))]
       throw new FleetError(
         'not-found',
         `${app.name} has no volume ${volume}; it has ${names.slice(0, 16).join(', ') || 'none'}`,
       )
     }
   }
-  const [file, top] = [join(set.work, 'import.tar'), await makeDirectory(join(target, 'apps', app.name))]
+  const [file, top] = [tarFileOf(set), await makeDirectory(join(target, 'apps', app.name))]
   await chmod(top, UNLISTED_MODE)
-  let bytes = 0
-  const count = async function* (pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-    for await (const piece of pieces) {
-      bytes += piece.length
-      report({ step: 'receiving the tar', bytes })
-      yield piece
+  const receive = async ({ signal, report }: Operation): Promise<void> => {
+    let bytes = 0
+    const count = async function* (pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+      for await (const piece of pieces) {
+        bytes += piece.length
+        report({ step: 'receiving the tar', bytes })
+        yield piece
+      }
     }
-  }
-  await whileThereIsRoom(context, { path: target, signal: outer }, async signal => {
     await pipeline(input, count, createWriteStream(file, { mode: 0o600 }), { signal }).catch(error => {
       throw signal.aborted ? signal.reason : diskError(error, file)
     })
+  }
+  await whileThereIsRoom(context, { path: target, signal: outer }, async signal => {
+    await unlessStalled({ signal, report }, 'the client', receive)
     await assertWhole(file)
     report({ step: 'unpacking the tar' })
     const command = [
@@ -125,5 +131,5 @@ export async function unpackTar(
   const job = { type: 'finish', path: target, notes: join(target, 'none'), isTrusted } as const
   await withCopier(context, job, outer, copier => copier.pass())
   if (volume !== null) return { replacements: [{ from: top, to: own ?? to }], unchanged: [] }
-  return layoutOf({ ...set, apps: [app], volumes: app.volumes }, target)
+  return layoutOf({ ...set, apps: [app], volumes }, target)
 }

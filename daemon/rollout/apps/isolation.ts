@@ -68,10 +68,10 @@ export interface AppIsolation extends Isolation {
   /** Throws `unauthorized` if a deployer's one-off command in an app could read another app. */
   assertMayEnter(layer: string, deployer: PublicKey): Promise<void>
   /**
-   * Lists the host's apps that every deployer of a layer may deploy too. The signer of the layer's `image` counts even
+   * Lists the host's apps, or those `among` others, that every deployer of a layer may deploy too. The signer of the layer's `image` counts even
    * if its key has been removed. Undefined if the layer has no deployer.
    */
-  coDeployed(layer: string, image: Digest | undefined): string[] | undefined
+  coDeployed(layer: string, image: Digest | undefined, among?: readonly string[]): string[] | undefined
 }
 
 export interface IsolationInit extends HostApps {
@@ -249,7 +249,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
         return { ...AS_ASKED, problem: toFleetError(error).message.slice(0, LIMITS.reason) }
       }
     },
-    coDeployed(layer, image) {
+    coDeployed(layer, image, among = layerNames()) {
       const policy = authority()?.policy
       const granted = (policy === undefined ? [] : allGrants(policy)).map(({ key }) =>
         delegateOf(currentGrants(key), placeOf(layer)),
@@ -257,7 +257,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
       const signer = image && images.get(image) && signerOf(layer, image)
       const deployers = [...granted.filter(({ deploys }) => deploys(layer)), ...(signer ? [signer] : [])]
       if (deployers.length === 0) return undefined
-      return layerNames().filter(app => deployers.every(({ deploys }) => deploys(app)))
+      return among.filter(app => deployers.every(({ deploys }) => deploys(app)))
     },
     async assertMayEnter(layer, key) {
       const user = programUser(await runningWorkload(init, layer))

@@ -1,5 +1,12 @@
 import type { Logger } from 'pino'
-import { describeResult, hasSucceeded, type NodeId, PRE_DEPLOY, type Random } from '../../../protocol/index.ts'
+import {
+  describeResult,
+  hasSucceeded,
+  type NodeId,
+  PRE_DEPLOY,
+  type Random,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import {
   type AppState,
   appState,
@@ -33,13 +40,16 @@ export interface AppJobsInit {
   readonly layer: string
   readonly tasks: Tasks
   propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
+  /** Has the snapshots taken that must come first. If it throws, the command does not run. */
+  beforePreDeploy(app: string, generation: number, signal: AbortSignal): Promise<void>
   readonly note: AuditWriter
   readonly clock: FleetClock
   readonly random: Random
   readonly log: Logger
 }
 
-export function createAppJobs({ node, layer, tasks, propose, note, clock, random, log }: AppJobsInit): AppJobs {
+export function createAppJobs(init: AppJobsInit): AppJobs {
+  const { node, layer, tasks, propose, note, clock, random, log } = init
   const started = new Map(tasks.takeRecovered().map(task => [task.run.id, task]))
   const machine = createJobScheduler({ node, layer, random, runs: [...started.values()].map(({ run }) => run) })
   const { signal, spawn, stop } = createEffectRunner(input, err => log.error({ err }, 'unexpected error in a job'))
@@ -77,12 +87,17 @@ export function createAppJobs({ node, layer, tasks, propose, note, clock, random
           const app = outcome === undefined || outcome.type === 'no-quorum' ? null : appState(outcome.value, layer)
           return { type: 'answered', action, app }
         })
-      case 'start': {
-        const task = tasks.startJob(effect.image, effect.run)
-        started.set(task.run.id, task)
-        log.info({ job: task.run.job, event: 'job-started' }, `started ${task.run.job} of ${layer}`)
-        return spawn(() => awaitEnd(task))
-      }
+      case 'start':
+        return spawn(async () => {
+          const { image, run } = effect
+          const obstacle =
+            run.job === PRE_DEPLOY ? await init.beforePreDeploy(layer, run.due, signal).catch(toFleetError) : undefined
+          if (signal.aborted) return undefined
+          const task = tasks.startJob(image, run, obstacle ?? undefined)
+          started.set(run.id, task)
+          log.info({ job: run.job, event: 'job-started' }, `started ${run.job} of ${layer}`)
+          return awaitEnd(task)
+        })
       case 'forget': {
         const task = started.get(effect.run.id)
         started.delete(effect.run.id)

@@ -7,7 +7,7 @@ import type { Ledger } from '../../ledger/index.ts'
 import type { ObservedLedger } from '../layer/init.ts'
 import type { Layer } from '../layer/layer.ts'
 import type { LayerSet } from '../layer/layer-set.ts'
-import { type AppJobs, createAppJobs } from './app-jobs.ts'
+import { type AppJobs, type AppJobsInit, createAppJobs } from './app-jobs.ts'
 
 /** How long layer changes are batched before the job schedulers are updated, because changes come in bursts. */
 const COALESCE_MS = 20
@@ -40,9 +40,10 @@ export interface JobsInit {
   readonly layers: Pick<LayerSet, 'all' | 'drivers' | 'subscribe'>
   readonly ledger: Pick<Ledger, 'propose'>
   readonly isOutOfService: () => boolean
+  readonly beforePreDeploy: AppJobsInit['beforePreDeploy']
 }
 
-export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }: JobsInit): Jobs {
+export function createJobs(node: NodeContext, { layers, ledger, isOutOfService, beforePreDeploy }: JobsInit): Jobs {
   const { network, directory, audit, random } = node
   const apps = new Map<string, AppJobs>()
   let observed: ObservedLedger | undefined
@@ -94,6 +95,7 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService }
       node: network.self,
       layer,
       tasks,
+      beforePreDeploy,
       note: audit.note,
       random,
       log: node.log.child({ layer }),

@@ -59,7 +59,7 @@ export interface OneOffsInit {
   /** A network that can also reach members that are not direct neighbours. */
   readonly network: Network
   readonly layers: Pick<LayerSet, 'drivers'>
-  readonly consents: Pick<Consents, 'current'>
+  readonly consents: Pick<Consents, 'demand'>
   readonly isolation: Pick<AppIsolation, 'assertMayEnter'>
   readonly data: Pick<AppData, 'order'>
   readonly manifestOf: (image: Digest) => Manifest | undefined
@@ -92,15 +92,6 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       )
   }
 
-  function assertConsent(): void {
-    const consent = consents.current()
-    if (consent !== null && (consent.until <= latest() || consent.plan !== null))
-      throw new FleetError(
-        'refused',
-        `group ${node.labels().group} is protected; an operator must first run: ${consent.ask}`,
-      )
-  }
-
   const startData: StartData = async (bytes, caller, client) => {
     let run: ReturnType<AppData['order']>
     try {
@@ -112,7 +103,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
       run = init.data.order(order, caller, client)
       run.assertAllowed()
       assertFresh(order, 'carry out the order')
-      if (!HARMLESS.includes(order.body.action.type)) assertConsent()
+      if (!HARMLESS.includes(order.body.action.type)) consents.demand()
       await use(order)
     } catch (error) {
       const { code, message } = toFleetError(error)
@@ -142,7 +133,7 @@ export async function createOneOffs(node: NodeContext, init: OneOffsInit): Promi
         `cannot run a one-off command: layer ${app} on this host is not running an app deployed with "fleetctl deploy"`,
       )
     assertFresh(order, 'run the one-off command')
-    assertConsent()
+    consents.demand()
     return {
       tasks: driver.tasks,
       assertStillAllowed: () => assertMaySignRun(trust.demand().policy, caller!, order.body, manifest),

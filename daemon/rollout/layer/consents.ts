@@ -29,6 +29,8 @@ const consentSchema: z.ZodType<ConsentView> = z.object({
 export interface Consents {
   /** Returns the consent as input for the replacement state machines. Null if no consent is needed. */
   current(): Consent | null
+  /** Throws `refused` if consent is needed, and there is none that is unused or that `plan` has used. */
+  demand(plan?: Digest): void
   /** Returns the operator's consent to update this host, for display. Null if none was given or it has expired. */
   report(): ConsentView | null
   /** Durably stores a consent. Throws `refused` if `until` is in the past or too far ahead. */
@@ -60,7 +62,12 @@ export async function createConsents(node: NodeContext, hostName: string, onChan
     given = next
     onChange()
   }
-  return {
+  const consents: Consents = {
+    demand(plan) {
+      const consent = consents.current()
+      if (consent !== null && (consent.until <= now() || (consent.plan !== null && consent.plan !== plan)))
+        throw new FleetError('refused', `group ${labels().group} is protected; an operator must first run: ${ask}`)
+    },
     current() {
       // There is no policy until the daemon has joined a fleet.
       const policy = trust.authority()?.policy
@@ -88,4 +95,5 @@ export async function createConsents(node: NodeContext, hostName: string, onChan
         if (given !== undefined && given.plan !== null && given.until > now()) await save({ ...given, until: now() })
       }),
   }
+  return consents
 }

@@ -3,9 +3,11 @@ import { type Reinstall, reinstallFor } from '../../../rollout/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { LayerInit } from './init.ts'
 
-/** The id of the plan, if it restarts this layer. */
+/** The id of the plan, if it restarts this layer. One that restores data does so even if the release stays. */
 export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string): Digest | undefined =>
-  plan?.body.purpose === 'restart' && plan.body.layer === layer ? plan.id : undefined
+  plan?.body.layer === layer && (plan.body.purpose === 'restart' || plan.body.restores !== undefined)
+    ? plan.id
+    : undefined
 
 /**
  * Returns why a layer must be replaced even if it already runs the plan's image: its slot is tainted, its run settings

@@ -117,8 +117,9 @@ export function createStaging(
         // attempt fails too.
         if ((await mine.early) !== true) await fill(image, either)
         step = 'prepare for'
-        if (plan?.body.image === image) await init.appData?.rollouts.staged(plan, either)
-        const startsFirst = await driver.overlap?.isPossible(image)
+        if (plan?.body.image === image) await init.appData?.planRestores.staged(plan, either)
+        // Two releases cannot run side by side on data that is replaced between them.
+        const startsFirst = plan?.body.restores === undefined && (await driver.overlap?.isPossible(image))
         audit.staged(image)
         parts.progress.blocked(undefined)
         const ofImage = init.images.conditionsOf(image)

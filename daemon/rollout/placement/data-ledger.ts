@@ -24,6 +24,13 @@ export function createDataLedger(
       const plan = activePlan(stateOf(app))
       return plan?.body.generation === generation ? plan : undefined
     },
+    async hasBegun(app, signal) {
+      const value = await ledger.read(labels().group, signal)
+      return (
+        value !== null &&
+        appState(value, app, plans).permits.some(permit => permit.kind === 'replace' && (permit.app ?? app) === app)
+      )
+    },
     async isPlaced(name, node, orHasData) {
       const [value, app] = [ledger.known(labels().group), stateOf(name)]
       const plan = activePlan(app)?.body

@@ -87,7 +87,7 @@ export class AppPause implements Pauses {
     }
   }
 
-  /** Resumes the app if a guard may have failed to. Call it at startup and from time to time. */
+  /** Resumes the app if a guard may have failed to. Call it from time to time, once the app is adopted. */
   async recover(): Promise<void> {
     if (!this.mayBePaused) return
     for (const pausable of await this.pausables()) await pausable.resumeAll()

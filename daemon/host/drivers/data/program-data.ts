@@ -80,7 +80,6 @@ export class ProgramData implements DataSteps {
   }
 
   async poll(): Promise<void> {
-    await this.pause.recover()
     if (this.held !== undefined || !(await this.guard.poll())) return
     this.init.onChange()
     // FLEET_DATA did not exist yet when a new app's owner was recorded.

@@ -331,6 +331,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   private async poll(): Promise<void> {
     await this.context
       .inTurn(async () => {
+        await this.data.pause.recover()
         for (const instance of this.instances.all) await instance.poll()
         if (this.instances.all.length === 1 && this.tasks?.isPreDeploying() !== true)
           await this.instances.current.restoreFiles()

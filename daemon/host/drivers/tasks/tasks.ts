@@ -118,13 +118,14 @@ export class Tasks {
 
   /**
    * Starts a job or the pre-deploy command. The task survives a daemon restart; its output and errors go to the job's
-   * log.
+   * log. With an `obstacle`, the task only logs that, and ends as not started.
    */
-  startJob(image: Digest, run: LocalRun): JobTask {
+  startJob(image: Digest, run: LocalRun, obstacle?: Error): JobTask {
     const settings = this.settingsOf(image)
     const job = run.job === PRE_DEPLOY ? settings && preDeployCommandOf(settings) : settings?.jobs?.[run.job]
     const id = newId()
-    const instance = (): Promise<ProgramInstance> => this.source.instance(image, job!.command)
+    const instance = (): Promise<ProgramInstance> =>
+      obstacle === undefined ? this.source.instance(image, job!.command) : Promise.reject(obstacle)
     const { task, started } = this.begin(id, { image, instance, job: { run, timeoutMs: job?.timeout ?? 0 } })
     const logged = started.catch((error: Error) => this.logFailure(run.job, error))
     return { run, stop: task.stop, result: logged.then(() => task.result), forget: () => this.discard(id) }

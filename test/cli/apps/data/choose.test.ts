@@ -8,11 +8,11 @@ const snapshot = (id, day, more = {}) => ({
   at: day * DAY,
   reason: 'schedule',
   host: 'new',
-  isOwn: true,
+  ownSince: 2 * DAY,
   isOfApp: true,
   ...more,
 })
-const lost = { host: 'old', isOwn: false }
+const lost = { host: 'old', ownSince: null }
 const chosen = (candidates, day, wanted = undefined) =>
   chooseSnapshot(candidates, wanted, 'db', day * DAY).source.snapshot
 
@@ -23,11 +23,13 @@ test('the default is the newest snapshot that no restore took', () => {
 test("a lost host's snapshot comes before those of its empty successor, until a restore or for a week", () => {
   const both = [snapshot('old', 1, lost), snapshot('empty', 2)]
   expect([chosen(both, 3), chosen(both, 10)]).toEqual(['old', 'empty'])
+  // By then, retention may have dropped the successor's early snapshots.
+  expect(chosen([both[0], snapshot('recent', 90)], 90)).toBe('recent')
   expect(chosen([...both, snapshot('x', 2, { reason: 'restore' }), snapshot('later', 3)], 3)).toBe('later')
 })
 
 test("another replica's snapshots are not taken for a lost host's", () => {
-  expect(chosen([snapshot('x', 1, lost), snapshot('own', 2), snapshot('y', 3, lost)], 3)).toBe('own')
+  expect(chosen([snapshot('own', 2), snapshot('y', 3, { ...lost, isOfApp: false })], 3)).toBe('own')
 })
 
 test('an id may be shortened or in capitals, but not ambiguous', () => {
