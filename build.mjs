@@ -24,6 +24,12 @@ import { replaceDist } from './packaging/dist.mjs'
 const FROM_COMMONJS =
   "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);"
 
+const MANIFEST = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
+const OLDEST_NODE = Number(MANIFEST.engines.node.replace('>=', ''))
+
+/** npm only warns about `engines`, and an older Node would fail much later, at the first function that it lacks. */
+const NODE_CHECK = `if(parseInt(process.versions.node)<${OLDEST_NODE}){console.error(\`error: fleetd needs Node ${OLDEST_NODE} or newer, but \${process.execPath} is \${process.version}\`);process.exit(1)}`
+
 /** These tune malloc and Node for a daemon that is mostly idle (docs/internals/runtime.md). */
 const DAEMON_VARIABLES =
   'MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384'
@@ -200,7 +206,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
     external: ['classic-level'],
     alias: { 'msgpackr-extract': './protocol/codec/msgpack-strings.ts' },
-    banner: { js: `${DAEMON_HEADER}\n${FROM_COMMONJS}` },
+    banner: { js: `${DAEMON_HEADER}\n${NODE_CHECK}${FROM_COMMONJS}` },
     plugins: [
       onlyEnglish(),
       jobs.plugin,
@@ -435,7 +441,7 @@ async function bundleControl(outdir, version) {
     inject: ['cli/run.ts'],
     plugins: [commanderWithoutProcesses()],
     // A plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start.
-    banner: { js: `#!/usr/bin/env node\n${FROM_COMMONJS}` },
+    banner: { js: `#!/usr/bin/env node\n${NODE_CHECK}${FROM_COMMONJS}` },
   })
   chmodSync(`${outdir}/fleetctl.js`, 0o755)
 }
@@ -482,11 +488,11 @@ export async function bundlePage(outdir) {
  * @param {string} [version] instead of package.json's
  * @returns {import('esbuild').BuildOptions}
  */
-function common(version = JSON.parse(readFileSync('package.json', 'utf8')).version) {
+function common(version = MANIFEST.version) {
   return {
     bundle: true,
     platform: 'node',
-    target: 'node20.19',
+    target: `node${OLDEST_NODE}`,
     // Function names are not minified, so stack traces stay readable. esbuild's keepNames would cost 2 MB of memory.
     minifyWhitespace: true,
     minifySyntax: true,

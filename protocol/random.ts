@@ -1,5 +1,5 @@
-import { unsafeUniformIntDistribution } from 'pure-rand/distribution/UnsafeUniformIntDistribution'
-import { xoroshiro128plus } from 'pure-rand/generator/XoroShiro'
+import { uniformInt } from 'pure-rand/distribution/uniformInt'
+import { xoroshiro128plus } from 'pure-rand/generator/xoroshiro128plus'
 
 /** A seeded generator: the same seed gives the same sequence. It is a state machine's only source of randomness. */
 export interface Random {
@@ -14,7 +14,7 @@ export interface Random {
 
 export function seededRandom(seed: number): Random {
   const generator = xoroshiro128plus(seed)
-  const int = (bound: number): number => unsafeUniformIntDistribution(0, bound - 1, generator)
+  const int = (bound: number): number => uniformInt(generator, 0, bound - 1)
   return {
     int,
     float: () => int(0x4000_0000) / 0x4000_0000,

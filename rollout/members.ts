@@ -44,7 +44,7 @@ export function* predecessors(
   members: { find(node: NodeId): Partial<Pick<ListedMember, 'replaces'>> | undefined },
 ): Iterable<NodeId> {
   const line = [node]
-  for (let at = members.find(node)?.replaces?.node; at !== undefined && !line.includes(at); ) {
+  for (let at = members.find(node)?.replaces?.node; at !== undefined && !line.includes(at);) {
     yield at
     line.push(at)
     at = members.find(at)?.replaces?.node

@@ -82,7 +82,7 @@ export async function updateHosts(init: RolloutInit): Promise<number> {
     await propose(init, { type: 'release', node: host.node, token, outcome: 'ok', reason: '', now: wallClock() })
   }
 
-  for (const end = performance.now() + limitMs; performance.now() < end && waiting.length + holders.length > 0; ) {
+  for (const end = performance.now() + limitMs; performance.now() < end && waiting.length + holders.length > 0;) {
     const asking = waiting.splice(0, AT_ONCE)
     const granted = await Promise.all(asking.map(grant))
     waiting.unshift(...asking.filter((_, at) => !granted[at]))

@@ -78,7 +78,7 @@ export async function join(
   const options = { ...place, ...(tags && { tag: tags }), once: true, ttl: INVITE_TTL_MS } as const
   const { token } = await createInvite({ ...context, client: fleet.client }, options, operator)
   await host.client.call('POST /v1/join', { body: { token } })
-  for (const until = Date.now() + JOIN_TIMEOUT_MS; !(await isAlive(fleet, node)); ) {
+  for (const until = Date.now() + JOIN_TIMEOUT_MS; !(await isAlive(fleet, node));) {
     if (Date.now() > until)
       throw new FleetError(
         'timeout',

@@ -71,13 +71,13 @@ function assembler(context: Context): PackageSource {
   const packages = new Map<string, Promise<Buffer>>()
   const once = <T>(made: Map<string, T>, key: unknown[], make: () => T): T =>
     made.get(key.join()) ?? made.set(key.join(), make()).get(key.join())!
-  return ({ architecture, format, manager, versions }) => {
+  return ({ architecture, format, versions }) => {
     if (!isArchitecture(architecture))
       return new FleetError(
         'refused',
         `the host is ${architecture}, and fleetd runs on ${ARCHITECTURE_NAMES.join(', ')}`,
       )
-    const platform = { architecture, versions, installsLibraries: manager !== 'none' }
+    const platform = { architecture, versions }
     return {
       version: format === 'deb' ? debianVersion(VERSION) : VERSION,
       async load() {

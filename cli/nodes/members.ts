@@ -172,7 +172,7 @@ async function requestLeave({ client, signal, hint }: Context): Promise<LeaveRes
   if (result.moving !== undefined)
     hint(`waiting up to a minute for other hosts to take over ${result.moving.join(', ')}`)
   try {
-    for (const until = Date.now() + MAX_SHUTDOWN_MS; isUnfinished(result) && Date.now() < until; )
+    for (const until = Date.now() + MAX_SHUTDOWN_MS; isUnfinished(result) && Date.now() < until;)
       result = await client.call('POST /v1/leave')
   } catch {
     signal.throwIfAborted()
@@ -192,7 +192,7 @@ export async function leave(context: Context): Promise<number> {
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return code
   context.hint('waiting for the daemon and its programs to exit')
   // Wait for the daemon to exit, because a script's next step may delete the data directory.
-  for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until; )
+  for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until;)
     await wait(EXIT_POLL_MS, undefined, { signal })
   return code
 }

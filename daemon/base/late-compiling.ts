@@ -1,12 +1,8 @@
 // Raises the threshold at which V8 optimizes a function, which saves memory in an idle daemon (see
-// docs/internals/runtime.md). This module runs before any other is loaded. The V8 flag cannot go in the shebang line:
-// its name changed in Node 22, and node refuses to start with an unknown flag.
+// docs/internals/runtime.md). This module runs before any other is loaded.
 import { setFlagsFromString } from 'node:v8'
 
-const FLAG =
-  Number.parseInt(process.versions.node, 10) < 22
-    ? { name: '--interrupt-budget', late: 2_000_000, usual: 67_584 }
-    : { name: '--invocation-count-for-turbofan', late: 45_000, usual: 3_000 }
+const FLAG = { name: '--invocation-count-for-turbofan', late: 45_000, usual: 3_000 }
 
 let jobs = 0
 const applyFlag = (): void => setFlagsFromString(`${FLAG.name}=${jobs === 0 ? FLAG.late : FLAG.usual}`)

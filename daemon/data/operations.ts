@@ -56,7 +56,7 @@ export class Operations {
   /** Waits for the work on these apps. If that takes longer than `ms`, it is stopped, or this throws `conflict`. */
   async untilFree(apps: readonly string[], ms: number, otherwise: 'stop it' | 'fail'): Promise<void> {
     const busy = () => [...this.running].filter(([, { app }]) => apps.includes(app))
-    for (const limit = timeLimit(ms); busy().length > 0 && !limit.aborted; ) await pause(POLL_MS, limit)
+    for (const limit = timeLimit(ms); busy().length > 0 && !limit.aborted;) await pause(POLL_MS, limit)
     for (const [stop, { app, progress }] of busy()) {
       if (otherwise === 'fail')
         throw new FleetError('conflict', `other work on the data of ${app} is under way (${progress.step})`)

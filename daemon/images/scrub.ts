@@ -95,7 +95,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   const readSome = async (): Promise<void> => {
     const sizes = store.state().chunks
     let left = atATime
-    for (let folders = 0; left > 0 && folders <= 256; ) {
+    for (let folders = 0; left > 0 && folders <= 256;) {
       const chunk = rest.pop()
       if (chunk === undefined) {
         fill()

@@ -16,7 +16,7 @@ const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes
 function commonLength(base: Buffer, from: number, target: Buffer, at: number): number {
   const most = Math.min(base.length - from, target.length - at)
   let length = 0
-  for (let size = COMPARE_BYTES; length + size <= most; ) {
+  for (let size = COMPARE_BYTES; length + size <= most;) {
     const isSame = base.compare(target, at + length, at + length + size, from + length, from + length + size) === 0
     if (isSame) length += size
     else if (size === COMPARE_BYTES) break
@@ -55,7 +55,7 @@ export function encodeDelta(baseBytes: Uint8Array, targetBytes: Uint8Array): Uin
    * alignment as that range, since a changed field often keeps its length.
    */
   let end = 0
-  for (let at = 0; at + BLOCK_BYTES <= target.length; ) {
+  for (let at = 0; at + BLOCK_BYTES <= target.length;) {
     let from = isMatch(end + at - done, at) ? end + at - done : find(targetWords, at)
     if (!isMatch(from, at)) {
       at += 1

@@ -8,8 +8,7 @@ export interface ValidationIssue {
 }
 
 export type CheckedValue<T> =
-  | { readonly success: true; readonly data: T }
-  | { readonly success: false; readonly issue: ValidationIssue }
+  { readonly success: true; readonly data: T } | { readonly success: false; readonly issue: ValidationIssue }
 
 /**
  * Validates an untrusted value and never throws, even where zod does. For example, given a map in place of a list, zod

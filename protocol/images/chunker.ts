@@ -86,7 +86,7 @@ export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<
     filled = held.copy(window, 0, at)
   }
   for await (const piece of input)
-    for (let at = 0; at < piece.byteLength; ) {
+    for (let at = 0; at < piece.byteLength;) {
       const some = piece.subarray(at, at + WINDOW_BYTES - filled)
       window.set(some, filled)
       at += some.byteLength

@@ -20,7 +20,7 @@ export function encodeIndexDelta(index: readonly ChunkRef[], base: readonly Chun
     const from = positions.get(index[at]!.digest)
     const continues = ({ digest }: ChunkRef): boolean =>
       from === undefined ? !positions.has(digest) : base[from + count]?.digest === digest
-    for (count = 1; at + count < index.length && continues(index[at + count]!); ) count++
+    for (count = 1; at + count < index.length && continues(index[at + count]!);) count++
     const step = Buffer.alloc(STEP_BYTES)
     step.writeUInt32BE(from ?? LITERAL)
     step.writeUInt32BE(count, 4)
@@ -43,7 +43,7 @@ export function applyIndexDelta(delta: Uint8Array, base: readonly ChunkRef[], ch
     )
   const index = Buffer.alloc(chunks * INDEX_ENTRY_BYTES)
   let filled = 0
-  for (let at = 0; at < view.byteLength; ) {
+  for (let at = 0; at < view.byteLength;) {
     if (at + STEP_BYTES > view.byteLength) throw invalid()
     const [from, count] = [view.readUInt32BE(at), view.readUInt32BE(at + 4)]
     const bytes = count * INDEX_ENTRY_BYTES

@@ -23,10 +23,10 @@ export const SALT_BYTES = 8
 /** Splits bytes into content-defined pieces. The pieces are views of the input, not copies. */
 export function piecesOf(bytes: Uint8Array): Uint8Array[] {
   const pieces: Uint8Array[] = []
-  for (let from = 0; from < bytes.byteLength; ) {
+  for (let from = 0; from < bytes.byteLength;) {
     const end = Math.min(bytes.byteLength, from + PIECE.max)
     let at = Math.min(end, from + PIECE.min)
-    for (let hash = 0; at < end; ) {
+    for (let hash = 0; at < end;) {
       hash = ((hash << 1) + GEAR[bytes[at++]!]!) | 0
       if ((hash & MASK) === 0) break
     }

@@ -28,7 +28,7 @@ export async function* cutTree(
 ): AsyncGenerator<CutChunk> {
   const window = new Window(tree)
   const cutFirst = createCutter()
-  for (let position = 0; position < tree.size; ) {
+  for (let position = 0; position < tree.size;) {
     const ref = known(position)
     if (ref === undefined && !window.holds(position)) {
       await nextTurn()

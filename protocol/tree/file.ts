@@ -57,7 +57,7 @@ function readUnchanged(location: string, stamp: string, into: Uint8Array, positi
   let file: number | undefined
   try {
     file = openSync(location, OPEN_FLAGS)
-    for (let filled = 0; filled < into.byteLength; ) {
+    for (let filled = 0; filled < into.byteLength;) {
       const bytes = readSync(file, into, filled, into.byteLength - filled, position + filled)
       if (bytes === 0) throw changed(location)
       filled += bytes

@@ -272,7 +272,7 @@ function indexFromDelta(delta: Uint8Array, head: BundleHead, manifest: Manifest,
 }
 
 async function* windowsOf(reader: FrameReader, chunks: readonly number[]): AsyncGenerator<PatchWindow> {
-  for (let done = 0; done < chunks.length; ) {
+  for (let done = 0; done < chunks.length;) {
     const window = decodeWindow(await reader.expect('w', MAX_ENCODED_WINDOW_BYTES))
     if (window.targets.length === 0 || window.targets.some((target, at) => target !== chunks[done + at]))
       throw broken('its content does not match its list of chunks')

@@ -69,7 +69,7 @@ export class ImageUpload {
   async put(batch: Uint8Array): Promise<void> {
     const view = Buffer.from(batch.buffer, batch.byteOffset, batch.byteLength)
     const chunks = new Map<Digest, VerifiedChunk>()
-    for (let at = 0; at < view.byteLength; ) {
+    for (let at = 0; at < view.byteLength;) {
       const start = at + POSITION_BYTES
       const ref = start <= view.byteLength ? this.#index[view.readUInt32BE(at)] : undefined
       if (ref === undefined)

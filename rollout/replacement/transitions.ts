@@ -453,7 +453,7 @@ export const rowOf = ({ at }: Stage): Row<Stage> => STAGES[at] as Row<Stage>
 
 /** Moves to a stage, and on to each stage that it leads to at once. This is the only place that assigns the stage. */
 export function moveTo(m: ReplacementState, first: Next): void {
-  for (let next = first; next !== undefined; ) {
+  for (let next = first; next !== undefined;) {
     m.stage = next
     m.again = null
     next = m.permit.saving === null ? rowOf(next).enter?.(m, next) : undefined

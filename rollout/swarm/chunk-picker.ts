@@ -172,7 +172,7 @@ export function createChunkPicker(init: {
     const top = whole && mode.patient ? RANK.ownFirstCopy : RANK.timely
     let best: { index: number; rank: number; holders: number } | undefined
     let at = candidates.length === 0 ? 0 : random.int(candidates.length)
-    for (let examined = 0; examined < SAMPLE_SIZE && examined < candidates.length; ) {
+    for (let examined = 0; examined < SAMPLE_SIZE && examined < candidates.length;) {
       if (at >= candidates.length) at = 0
       const index = candidates[at]!
       if (!whole && !missing.has(index)) {

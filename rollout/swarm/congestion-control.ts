@@ -181,7 +181,7 @@ export function createCongestionControl<Id>(): CongestionControl<Id> {
       const sender = senders.get(id)
       if (sender === undefined) return
       sender.heardAt = now
-      for (let more = bytes; more > 0 && sender.grants.length > 0; ) {
+      for (let more = bytes; more > 0 && sender.grants.length > 0;) {
         const [oldest] = sender.grants as [Grant]
         const part = Math.min(more, oldest.left)
         more -= part

@@ -122,7 +122,6 @@ async function provideDependencies(tree: string): Promise<void> {
 async function moveToCache(tree: string, root: string): Promise<void> {
   await mkdir(dirname(root), { recursive: true })
   const partial = await mkdtemp(`${root}.partial-`)
-  // Not fs.cp, which can stall partway through a large tree on Node 20.
   await run('mv', ['--no-target-directory', tree, partial])
   await rm(root, { recursive: true, force: true })
   await rename(partial, root)

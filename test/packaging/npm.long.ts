@@ -10,8 +10,7 @@ import { deployHello } from './support.ts'
 
 // Tests installing fleetd outside the checkout with npm and pnpm. Requires access to the npm registry.
 
-/** pnpm 10 is the last major version that runs on Node 20. */
-const PNPM = 'pnpm@10.34.9'
+const PNPM = 'pnpm@12.31.0'
 const TIMEOUT_MS = 400_000
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-npm-'))

@@ -23,7 +23,7 @@ test('fleetd and fleetctl from the tarball print their version and deploy an app
 }, 300_000)
 
 test("builds a reproducible Debian package that matches the bundled Node's architecture", async () => {
-  const node = fakeArmNode(dir, '22.12.0')
+  const node = fakeArmNode(dir, '26.12.0')
   const one = await makeDeb({ version, node, out: join(dir, 'one') })
   const two = await makeDeb({ version, node, out: join(dir, 'two') })
   expect(one).toMatch(/fleetd_1\.2\.3~rc\.1_armhf\.deb$/)
@@ -40,6 +40,6 @@ test('a cross-architecture Debian package without a bundled Node depends on node
   const architecture = ownArchitecture() === 'arm64' ? 'armhf' : 'arm64'
   const deb = await makeDeb({ version, architecture, out: join(dir, 'cross') })
   expect(run('dpkg-deb', '--field', deb, 'Architecture')).toBe(`${architecture}\n`)
-  expect(run('dpkg-deb', '--field', deb, 'Depends')).toContain('nodejs (>= 20.19), libc6 (>= ')
+  expect(run('dpkg-deb', '--field', deb, 'Depends')).toContain('nodejs (>= 26), libc6 (>= ')
   expect(run('dpkg-deb', '--contents', deb)).not.toMatch(/fleetd\/node$/m)
 }, 300_000)

@@ -39,7 +39,7 @@ function run(
   const agenda: { at: number; what: () => void }[] = []
   const at = (time: number, what: () => void): void => {
     let low = 0
-    for (let high = agenda.length; low < high; ) {
+    for (let high = agenda.length; low < high;) {
       const middle = (low + high) >> 1
       if (agenda[middle]!.at > time) low = middle + 1
       else high = middle

@@ -255,7 +255,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
 export function someChunks(seed: number, total: number): ChunkRef[] {
   const random = seededRandom(seed)
   const chunks: ChunkRef[] = []
-  for (let left = total; left > 0; ) {
+  for (let left = total; left > 0;) {
     const length = Math.min(left, 16_384 + random.int(98_304))
     const digest = Array.from({ length: 8 }, () => random.int(0x1_0000_0000).toString(16).padStart(8, '0')).join('')
     chunks.push({ digest: digest as Digest, length })

@@ -66,7 +66,7 @@ export async function followStack(
 async function* changesOf({ client, signal }: Context, start: StackDeployView): AsyncGenerator<StackDeployView> {
   const { stack, group, generation } = start
   let [view, heardAt] = [start, performance.now()]
-  for (yield view; view.phase === 'deploying' || view.phase === 'reverting'; ) {
+  for (yield view; view.phase === 'deploying' || view.phase === 'reverting';) {
     await wait(POLL_MS, undefined, { signal })
     const answer = await client.call('GET /v1/stacks/:group', { params: { group } }).catch((error: unknown) => {
       const isAway = ['unavailable', 'timeout', 'no-quorum'].includes(toFleetError(error).code)

@@ -3,8 +3,7 @@ import type { LogLine, LogUpdate } from '../../../protocol/api/index.ts'
 
 export type StackLogLine = LogLine & { readonly app?: string }
 export type StackLogUpdate =
-  | Extract<LogUpdate, { type: 'notice' }>
-  | { readonly type: 'lines'; readonly lines: readonly StackLogLine[] }
+  Extract<LogUpdate, { type: 'notice' }> | { readonly type: 'lines'; readonly lines: readonly StackLogLine[] }
 
 interface Cursor {
   readonly stream: AsyncIterator<StackLogUpdate>
@@ -47,7 +46,7 @@ export async function* byArrival(streams: readonly AsyncIterator<StackLogUpdate>
     next.then(note, note)
   }
   streams.forEach(ask)
-  for (let open = streams.length; open > 0; ) {
+  for (let open = streams.length; open > 0;) {
     if (arrived.length === 0)
       await new Promise<void>(resolve => {
         wake = resolve

@@ -50,7 +50,8 @@ function sessionOver(script: RemoteScript): ClientHttp2Session {
   const readable = script.stdout.pipe(new PassThrough(), { end: false })
   const writable = new PassThrough()
   writable.pipe(script.stdin)
-  const pipe = Duplex.from({ readable, writable })
+  // Node accepts a pair of its own streams, which its types omit.
+  const pipe = Duplex.from({ readable, writable } as never)
   const session = connect('http://fleetd', {
     createConnection: () => pipe,
     maxSessionMemory: 256,

@@ -4,7 +4,7 @@ import { arOf, compress, type Entry, file, symlink, type Tree, tarOf, under } fr
 import { libraryDepends } from './depends.ts'
 import { parseElf } from './elf.ts'
 import { COMMANDS, contentOf, programsOf, type Recipe } from './programs.ts'
-import { SUPPORTED_NODE } from './runtime.ts'
+import { OLDEST_NODE } from './runtime.ts'
 
 /** Maps files of the programs' directory to their places in the system. packaging/tarball/install does the same. */
 const PLACES: readonly (readonly [from: RegExp, to: string])[] = [
@@ -49,7 +49,7 @@ function controlFiles(programs: Tree, { version, architecture, runtime }: Recipe
   const binaries = prebuildsOf(architecture).map(path => parseElf(contentOf(programs, path)!)!)
   const depends =
     runtime === undefined
-      ? [`nodejs (>= ${/[\d.]+/.exec(SUPPORTED_NODE)![0]})`, ...libraryDepends(binaries)]
+      ? [`nodejs (>= ${OLDEST_NODE})`, ...libraryDepends(binaries)]
       : libraryDepends([runtime.elf, ...binaries])
   const control = [
     'Package: fleetd',

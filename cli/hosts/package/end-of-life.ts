@@ -1,16 +1,5 @@
-/** The end-of-life date of each Node version that `engines` allows, from schedule.json of github.com/nodejs/Release. */
-const LAST_DAYS: Readonly<Record<number, string>> = {
-  20: '2026-04-30',
-  22: '2027-04-30',
-  24: '2028-04-30',
-  25: '2026-06-01',
-}
-
-/**
- * Returns a Node version's end-of-life date. From Node 26 on, version N is released in April of the year 2000 + N and
- * is supported for three years.
- */
-const lastDayOf = (major: number): string => LAST_DAYS[major] ?? `${2003 + major}-04-30`
+/** Returns a Node version's end-of-life date. Version N is released in April of 2000 + N and supported for three years. */
+const lastDayOf = (major: number): string => `${2003 + major}-04-30`
 
 /** Says so if this version of Node gets no more security fixes at `now`. */
 export function endOfLifeNotice(version: string, now: Date): string | undefined {

@@ -18,22 +18,17 @@ export interface OfficialBuild {
   readonly sha256: string
 }
 
-/** CONTRIBUTING.md says how to update these. Node 22 is the last with a build for 32-bit ARM. */
-export const OFFICIAL_BUILDS: Readonly<Record<Architecture, OfficialBuild>> = {
+/** CONTRIBUTING.md says how to update these. Node has no official build for 32-bit ARM. */
+export const OFFICIAL_BUILDS: Readonly<Partial<Record<Architecture, OfficialBuild>>> = {
   amd64: {
-    version: '24.19.0',
+    version: '26.15.1',
     platform: 'linux-x64',
-    sha256: 'f625d97cd707df4ff96254916fbc5ff014f09c09effe5a1e0ca8f6d41a8789d4',
+    sha256: '1866b4e5a0116e006cdffd40c32980429760613406df18fa5e8900efd0a662cd',
   },
   arm64: {
-    version: '24.19.0',
+    version: '26.15.1',
     platform: 'linux-arm64',
-    sha256: 'd28c8a5bf0a808f0ed434a1dce8c54ae98f0371c0bd86ac58abc613f73e6643f',
-  },
-  armhf: {
-    version: '22.23.2',
-    platform: 'linux-armv7l',
-    sha256: '2a2f59eb8fd9dec27b3bee17c729131d1fd3e6d9943d479f1156ce38af8cd599',
+    sha256: '445cbe20f8dd106dabd470c81bcb0f7758684dac81dc2b68dffcb8af6de927b5',
   },
 }
 

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { ARCHITECTURE_NAMES, ARCHITECTURES, type Architecture } from './architectures.ts'
-import { compareVersions, foreignLibraries } from './depends.ts'
+import { foreignLibraries } from './depends.ts'
 import { type Elf, parseElf } from './elf.ts'
 
 /** The Node that a package includes. */
@@ -14,8 +14,8 @@ export interface Runtime {
   readonly licence: string | undefined
 }
 
-/** The same as `engines.node` in package.json. */
-export const SUPPORTED_NODE = '^20.19 || ^22.12 || >=24'
+/** The major version in `engines.node` of package.json. */
+export const OLDEST_NODE = 26
 
 /** The name of Node's licence beside the binary in our own packages. */
 export const NODE_LICENCE = 'node.LICENSE'
@@ -47,11 +47,12 @@ export function inspectRuntime(binary: Buffer, licence: string | undefined, want
   if (foreign.length > 0) throw new Error(`it needs ${foreign.join(', ')}, which a host may not have`)
   const version = versionIn(binary)
   if (version === undefined) throw new Error('it is not Node')
-  if (!isSupported(version)) throw new Error(`it is Node ${version}, and fleetd needs ${SUPPORTED_NODE}`)
+  if (Number.parseInt(version, 10) < OLDEST_NODE)
+    throw new Error(`it is Node ${version}, and fleetd needs ${OLDEST_NODE} or newer`)
   return { binary, version, architecture, elf, licence }
 }
 
-/** Finds a Node binary's version from the inspector's name string, such as `node.js/v22.12.0`. */
+/** Finds a Node binary's version from the inspector's name string, such as `node.js/v26.1.0`. */
 function versionIn(bytes: Buffer): string | undefined {
   const mark = 'node.js/v'
   for (let at = bytes.indexOf(mark); at >= 0; at = bytes.indexOf(mark, at + 1)) {
@@ -59,13 +60,4 @@ function versionIn(bytes: Buffer): string | undefined {
     if (version !== null) return version[0]
   }
   return undefined
-}
-
-/** Whether SUPPORTED_NODE, whose ranges are `^X.Y` and `>=X`, allows a version. */
-function isSupported(version: string): boolean {
-  return SUPPORTED_NODE.split(' || ').some(range => {
-    const oldest = range.replace(/^\D+/, '')
-    const sameMajor = Number.parseInt(version, 10) === Number.parseInt(oldest, 10)
-    return compareVersions(version, oldest) >= 0 && (sameMajor || range.startsWith('>='))
-  })
 }

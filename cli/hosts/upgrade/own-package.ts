@@ -28,7 +28,7 @@ export async function openOwnPackage(context: Context, hosts: readonly Host[]): 
       `cannot assemble a package for ${wanted}, only for ${ARCHITECTURE_NAMES.join(', ')}; pass the path of one`,
     )
   // Members do not announce their libraries, and a rollout installs none.
-  const runtime = await chooseNode(context, { architecture, versions: [], installsLibraries: false })
+  const runtime = await chooseNode(context, { architecture, versions: [] })
   const scratch = await mkdtemp(join(tmpdir(), 'fleetctl-package-'))
   try {
     await writeFile(join(scratch, 'fleetd.tar'), await tarballOf(ownRecipe(runtime)))

@@ -184,7 +184,7 @@ async function storedBlobs(
   let end = 0
   return manifest.blobs!.flatMap(([digest, size]) => {
     const start = end
-    for (let left = size; left > 0 && end < refs.length; ) left -= refs[end++]!.length
+    for (let left = size; left > 0 && end < refs.length;) left -= refs[end++]!.length
     return mounted.includes(digest) ? [] : { digest, part: { refs: refs.slice(start, end), storedIn: source } }
   })
 }

@@ -53,12 +53,12 @@ export class Spool {
   }
 
   async #write(piece: Uint8Array, position: number): Promise<void> {
-    for (let done = 0; done < piece.byteLength; )
+    for (let done = 0; done < piece.byteLength;)
       done += (await this.#file.write(piece, done, piece.byteLength - done, position + done)).bytesWritten
   }
 
   #read(into: Uint8Array, position: number): void {
-    for (let filled = 0; filled < into.byteLength; ) {
+    for (let filled = 0; filled < into.byteLength;) {
       const bytes = readSync(this.#file.fd, into, filled, into.byteLength - filled, position + filled)
       if (bytes === 0) failed(new Error('the temporary file was truncated'))
       filled += bytes

@@ -97,7 +97,7 @@ export class BlobWriter {
     let window: Buffer | undefined
     let end = CHUNK.max
     for await (const piece of input)
-      for (let at = 0; at < piece.byteLength; ) {
+      for (let at = 0; at < piece.byteLength;) {
         window ??= this.takeMemory()
         const some = piece.subarray(at, at + window.byteLength - end)
         copyInto(window, end, some)

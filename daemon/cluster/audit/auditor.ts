@@ -83,7 +83,7 @@ export function createAuditor(init: AuditorInit): Auditor {
       : AUDIT_LOG.call(network, node, from, timeLimit(REQUEST_TIMEOUT_MS, signal))
 
   async function* lines(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<string> {
-    for (let next: AuditPosition | null = from; next !== null; ) {
+    for (let next: AuditPosition | null = from; next !== null;) {
       const { lines, next: after } = await page(node, next, signal)
       yield* lines
       // A dishonest node must not be able to keep this loop running forever.

@@ -55,7 +55,7 @@ export interface Range {
 
 /** Yields the parts of a file's first `size` bytes that are not holes. */
 export function* dataRanges(descriptor: number, size: number): Generator<Range> {
-  for (let end = 0; end < size; ) {
+  for (let end = 0; end < size;) {
     const offset = lseek(descriptor, end, SEEK_DATA)
     if (offset < 0 || offset >= size) return
     end = Math.min(size, lseek(descriptor, offset, SEEK_HOLE))

@@ -26,7 +26,7 @@ const pathOf = (repository: Repository, { kind, digest }: Pick<Wanted, 'kind' | 
 
 /** Waits until the bandwidth limits have allowed all the bytes. */
 async function pace(throttle: Throttles['up'], peer: NodeId, bytes: number, signal: AbortSignal): Promise<void> {
-  for (let left = bytes; left > 0; ) left -= await throttle.take(peer, left, signal)
+  for (let left = bytes; left > 0;) left -= await throttle.take(peer, left, signal)
 }
 
 /** Returns a function that gives a channel's next frame. It closes the channel if the peer stays silent. */
@@ -49,7 +49,7 @@ export function serveFiles({ network, throttles, signal }: DataContext, store: R
   async function send(channel: Channel, file: FileHandle, offset: number): Promise<void> {
     const { size } = await file.stat()
     await channel.send(FILE_HEADER.encode({ size }))
-    for (let at = offset; at < size; ) {
+    for (let at = offset; at < size;) {
       const length = await throttles.up.take(channel.peer, Math.min(PIECE_BYTES, size - at), signal)
       const { buffer, bytesRead } = await file.read(channel.memory.take(HEADROOM + length), HEADROOM, length, at)
       if (bytesRead < length) throw new FleetError('corrupt', 'the file has shrunk')
@@ -58,7 +58,7 @@ export function serveFiles({ network, throttles, signal }: DataContext, store: R
     }
   }
   async function serve(channel: Channel): Promise<never> {
-    for (const next = framesOf(channel); ; ) {
+    for (const next = framesOf(channel); ;) {
       const { offset, ...request } = FILE_REQUEST.decode(await next())
       const repository = store.get(request.repository)
       const file = repository && (await unlessMissing(open(pathOf(repository, request))))

@@ -51,7 +51,7 @@ export function createWindowReader(
 
   return {
     async describe(window) {
-      for (const start = now(); now() - start < STALL_MS; ) {
+      for (const start = now(); now() - start < STALL_MS;) {
         const { response } = await ask(window, 0, 0)
         if (response === 'end') return undefined
         if (response !== 'pending') return { size: response.size, targets: fromRuns(response.targets) }
@@ -61,7 +61,7 @@ export function createWindowReader(
     async read(window, size) {
       const encoded = new Uint8Array(size)
       let progress = { offset: 0, waitedMs: 0 }
-      for (let offset = 0; offset < size; ) {
+      for (let offset = 0; offset < size;) {
         signal.throwIfAborted()
         const wanted = Math.min(pieceBytes, size - offset)
         if (credit < wanted) credit += await allowance(throttle.down, peer, wanted - credit, signal)

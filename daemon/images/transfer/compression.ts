@@ -4,8 +4,8 @@ import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import pLimit from 'p-limit'
 
 /**
- * The codec for chunks on the wire. Of the Node.js 20 codecs that are fast enough to saturate a slow link, Brotli (RFC
- * 7932) gives the smallest output.
+ * The codec for chunks on the wire, which every release has. Brotli (RFC 7932) is fast enough to saturate a slow link,
+ * and its output is smaller than that of zlib.
  */
 export type Compression = 'br'
 export const COMPRESSIONS: readonly Compression[] = ['br']

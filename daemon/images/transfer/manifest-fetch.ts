@@ -130,7 +130,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
     const refs = chunksNamed(Buffer.concat(names), knownChunks(store))
     const gaps = gapsIn(refs).flatMap(splitRange)
     if (refs.length !== chunks || gaps.reduce((sum, [, count]) => sum + count, 0) > chunks / 2) return undefined
-    for (let at = 0; at < gaps.length; ) {
+    for (let at = 0; at < gaps.length;) {
       const runs: [number, number][] = []
       for (let count = 0; at < gaps.length && runs.length < MAX_RUNS; at++) {
         count += gaps[at]![1]

@@ -51,10 +51,10 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
     async send(frame, inParts) {
       if (isFree()) return channel.send(frame)
       if (!inParts) {
-        for (let at = 0; at < frame.byteLength; ) at += await throttle.take(channel.peer, frame.byteLength - at, signal)
+        for (let at = 0; at < frame.byteLength;) at += await throttle.take(channel.peer, frame.byteLength - at, signal)
         return channel.send(frame)
       }
-      for (let at = 0; at < frame.byteLength; ) {
+      for (let at = 0; at < frame.byteLength;) {
         await credited()
         const most = Math.min(frame.byteLength - at, credit, MAX_PART_BYTES)
         const end = at + (await throttle.take(channel.peer, most, signal))
@@ -172,7 +172,7 @@ export function createCreditGranter(init: {
       const paced = pacer.free ? lacks() : await lane.take(lacks, signal)
       // Congestion control allows all `paced` bytes at once, but the rate limit may allow fewer at a time, so grant
       // them to the peer in steps.
-      for (let left = paced; left > 0; ) {
+      for (let left = paced; left > 0;) {
         if (isPaused()) await new Promise<void>(resolve => (wake = resolve))
         const bytes = await throttle.take(channel.peer, left, signal)
         if (!hasCredit()) activeAt = now()

@@ -20,7 +20,7 @@ export function createFrameReader(
   let filled = 0
   return {
     take(piece) {
-      for (let at = 0; at < piece.byteLength; ) {
+      for (let at = 0; at < piece.byteLength;) {
         if (frame === undefined) {
           const byte = piece[at++]!
           length += (byte & 0x7f) * 2 ** bits

@@ -18,7 +18,7 @@ const PIECE = 16 * 1024
 export function piecesOf(socket: Socket): Pieces {
   return {
     to(take, heard) {
-      socket.on('data', piece => {
+      socket.on('data', (piece: Buffer) => {
         heard()
         if (!take(piece)) socket.pause()
       })

@@ -26,7 +26,7 @@ const SUITES = {
   minVersion: 'TLSv1.3',
   maxVersion: 'TLSv1.3',
   ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
-  // Prefer X25519. Node.js 20 may otherwise pick P-384, which is slow in OpenSSL.
+  // Prefer X25519. With an older peer, Node.js may otherwise pick P-384, which is slow in OpenSSL.
   ecdhCurve: 'X25519:P-256:P-384',
   // An empty list stops Node.js from parsing its bundled certificate authorities.
   ca: [] as string[],

@@ -1,4 +1,3 @@
-import '../libp2p/patches/promise-with-resolvers.ts'
 import { createHash } from 'node:crypto'
 import { type GossipSub, gossipsub } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'

@@ -1,5 +1,4 @@
 import './patches/ed25519-only.ts'
-import './patches/promise-with-resolvers.ts'
 import type { Socket } from 'node:net'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import type { MultiaddrConnection, Transport } from '@libp2p/interface'

@@ -1,6 +1,5 @@
 import '../libp2p/patches/ed25519-only.ts'
 import '../libp2p/patches/dns-decoder.ts'
-import '../libp2p/patches/promise-with-resolvers.ts'
 import { createHash } from 'node:crypto'
 import { type PeerDiscovery, start, stop } from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'

@@ -19,7 +19,7 @@ export type Hours = z.infer<typeof hoursSchema>
 export function counted(hours: Hours, from: number, to: number, kept: boolean): Hours {
   const last = Math.floor(to / HOUR_MS)
   let next = hours.filter(({ hour }) => hour <= last && hour >= last - WINDOW_HOURS)
-  for (let at = Math.max(from, (last - WINDOW_HOURS) * HOUR_MS); at < to; ) {
+  for (let at = Math.max(from, (last - WINDOW_HOURS) * HOUR_MS); at < to;) {
     const hour = Math.floor(at / HOUR_MS)
     const end = Math.min(to, (hour + 1) * HOUR_MS)
     const before = next.find(each => each.hour === hour) ?? { hour, kept: 0, broken: 0 }

@@ -41,7 +41,7 @@ export function createCompactor(
    */
   const compactPack = async (pack: Pack, needed: [Digest, InPack][]): Promise<void> => {
     needed.sort(([, a], [, b]) => b.offset - a.offset)
-    for (let at = 0; at < needed.length; ) {
+    for (let at = 0; at < needed.length;) {
       const moving: Promise<void>[] = []
       for (let bytes = 0; at < needed.length && bytes < COMPACTION_STEP_BYTES; at++) {
         const [chunk, place] = needed[at]!

@@ -65,7 +65,7 @@ export function directEndOf(path: string): DirectEnd {
     else if (filled > 0) await file.read(aligned.fill(0, 0, BLOCK), 0, BLOCK, start)
 
     for (const part of parts)
-      for (let at = 0; at < part.byteLength; ) {
+      for (let at = 0; at < part.byteLength;) {
         if (filled === BUFFER_BYTES) {
           await writeAll(file, aligned, start)
           start += BUFFER_BYTES
@@ -114,6 +114,6 @@ export function directEndOf(path: string): DirectEnd {
 }
 
 async function writeAll(file: FileHandle, bytes: Buffer, position: number): Promise<void> {
-  for (let done = 0; done < bytes.byteLength; )
+  for (let done = 0; done < bytes.byteLength;)
     done += (await file.write(bytes, done, bytes.byteLength - done, position + done)).bytesWritten
 }

@@ -81,7 +81,7 @@ async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
     })
   const write: DiskFile['write'] = async (parts, position) => {
     direct.changed()
-    for (let left = parts, at = position; left.length > 0; ) {
+    for (let left = parts, at = position; left.length > 0;) {
       const count = await writeOnce(left.slice(0, MAX_PARTS), at)
       at += count
       left = behind(left, count)
@@ -130,7 +130,7 @@ export async function readTolerant(file: DiskFile, position: number, length: num
   const all = await readInto(bytes, position)
   if (all !== 'unreadable') return bytes.subarray(0, all)
   const end = Math.min(length, (await file.size()) - position)
-  for (let at = 0; at < end; ) {
+  for (let at = 0; at < end;) {
     const next = Math.min(end, at + SECTOR - ((position + at) % SECTOR))
     const piece = bytes.subarray(at, next)
     if ((await readInto(piece, position + at)) === 'unreadable') piece.fill(0)

@@ -99,7 +99,7 @@ interface Walked {
 async function walk(file: DiskFile, size: number): Promise<Walked[]> {
   const heads: Walked[] = []
   let sure = true
-  for (let at = 0; at + HEAD <= size; ) {
+  for (let at = 0; at + HEAD <= size;) {
     const head = readHead(await read(file, at, HEAD), 0)
     if (head !== undefined && at + HEAD + head.length <= size) {
       heads.push({ offset: at, head, sure })

@@ -57,7 +57,7 @@ function sample(bytes: Uint8Array, mask: number): number[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const [gear, end] = [GEAR, bytes.length]
   const fingerprints: number[] = []
-  for (let at = 0, rolling = 0, next = SPAN_BYTES; at < end; ) {
+  for (let at = 0, rolling = 0, next = SPAN_BYTES; at < end;) {
     rolling = ((rolling << 1) + gear[bytes[at++]!]!) | 0
     if ((rolling & mask) !== 0 || at < next) continue
     let fingerprint = 0

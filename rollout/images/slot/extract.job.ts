@@ -73,7 +73,7 @@ async function write(
   const file = openSync(target, constants.O_WRONLY | (isDevice ? constants.O_EXCL : constants.O_CREAT), 0o644)
   try {
     await readContent(reader, entry, (piece, position) => {
-      for (let at = 0; at < piece.byteLength; ) at += writeSync(file, piece, at, piece.byteLength - at, position + at)
+      for (let at = 0; at < piece.byteLength;) at += writeSync(file, piece, at, piece.byteLength - at, position + at)
       onWritten(piece.byteLength)
     })
     fsyncSync(file)

@@ -110,7 +110,7 @@ export async function readRange(
   take: (piece: Buffer, position: number) => unknown,
 ): Promise<boolean> {
   const digest = sha256 === undefined ? undefined : createHash('sha256')
-  for (let done = 0; done < size; ) {
+  for (let done = 0; done < size;) {
     const piece = await reader.piece(offset + done, offset + size)
     if (take(piece, done) === false) return false
     digest?.update(piece)

@@ -12,7 +12,7 @@ export class SparseWriter {
 
   append(piece: Buffer): void {
     let from = 0
-    for (let at = 0; at < piece.byteLength; ) {
+    for (let at = 0; at < piece.byteLength;) {
       const end = Math.min(piece.byteLength, at + BLOCK - ((this.#size + at) % BLOCK))
       if (piece[at] === 0 && piece.compare(ZEROS, 0, end - at, at, end) === 0) {
         this.#write(piece, from, at)

@@ -44,7 +44,7 @@ type Overrides = Partial<Pick<TarHeader, 'name' | 'target'>>
 export async function* tarHeaders(reader: ContentReader): AsyncGenerator<TarHeader> {
   const block = Buffer.alloc(BLOCK)
   let overrides: Overrides = {}
-  for (let at = 0, count = 0; at < reader.size; ) {
+  for (let at = 0, count = 0; at < reader.size;) {
     await fill(block, reader, at)
     at += BLOCK
     if (block[0] === 0 && block.every(byte => byte === 0)) continue
@@ -126,7 +126,7 @@ async function overridesOf({ type, offset, size }: TarHeader, reader: ContentRea
   if (type !== 'pax') return { [type === 'long-name' ? 'name' : 'target']: textIn(bytes, 0, size) }
   let overrides: Overrides = {}
   // Each record is `LENGTH KEY=VALUE` and a line feed.
-  for (let at = 0; at < size; ) {
+  for (let at = 0; at < size;) {
     const [head = '', length = '0', key = ''] = /^(\d+) ([^=]*)=/.exec(bytes.toString('latin1', at, at + 256)) ?? []
     if (key === 'size' || key.startsWith('GNU.sparse'))
       throw refused(

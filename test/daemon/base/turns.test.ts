@@ -24,7 +24,7 @@ test('concurrent tasks share one time slice per event loop iteration', async () 
 test('defers a burst of work to later event loop iterations, in order', async () => {
   const done: (number | string)[] = []
   const busy = (at: number) => () => {
-    for (const until = performance.now() + 9; performance.now() < until; );
+    for (const until = performance.now() + 9; performance.now() < until;);
     return done.push(at)
   }
   const results = [0, 1, 2].map(at => inTurn(busy(at)))

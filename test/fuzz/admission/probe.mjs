@@ -68,5 +68,5 @@ const leaked = []
 let connections = 0
 subscribe('net.server.socket', () => {
   if (process.env.FUZZ_PLANT === 'leak') leaked.push(Buffer.alloc(64 * 1024, 1))
-  if (process.env.FUZZ_PLANT === 'stall' && ++connections % 20 === 0) for (const end = cpuMs() + 120; cpuMs() < end; );
+  if (process.env.FUZZ_PLANT === 'stall' && ++connections % 20 === 0) for (const end = cpuMs() + 120; cpuMs() < end;);
 })

@@ -257,7 +257,7 @@ describe('RTT sampling of a live peer', () => {
    */
   const probesIn = (rounds: number, rttMs: number): number => {
     let count = 0
-    for (const end = world.now + rounds * profile.probeInterval; detector.nextAt() <= end; ) {
+    for (const end = world.now + rounds * profile.probeInterval; detector.nextAt() <= end;) {
       world.now = detector.nextAt()
       world.heardAt = world.now
       world.said.length = 0

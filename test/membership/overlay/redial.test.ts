@@ -12,7 +12,7 @@ test('resets the dial backoff when the local address changes', () => {
     effects.filter(effect => effect.type === 'connect' && effect.peer === peer).length
   const fail = (): unknown => one.give({ type: 'dialFailed', peer, addresses: [at], refused: false })
   // After ten failures in a row, dials are at least 30 seconds apart.
-  for (let count = 0; count < 10; ) {
+  for (let count = 0; count < 10;) {
     if (calls(one.pass(1_000)) === 0) continue
     fail()
     count += 1

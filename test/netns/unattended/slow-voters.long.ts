@@ -20,7 +20,7 @@ afterEach(async () => {
 
 /** Simulates overload for `seconds` by keeping a daemon stopped for 98% of the time. */
 async function throttle(daemon: Daemon, seconds: number): Promise<void> {
-  for (const end = performance.now() + seconds * 1000; performance.now() < end; ) {
+  for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
     daemon.kill('SIGSTOP')
     await passed(4.9)
     daemon.kill('SIGCONT')

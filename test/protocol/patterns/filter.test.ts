@@ -17,7 +17,7 @@ test('refuses a pattern that takes exponential time to compile', { timeout: 90_0
 })
 
 function slowTest(): boolean {
-  for (const end = performance.now() + 4; performance.now() < end; );
+  for (const end = performance.now() + 4; performance.now() < end;);
   return true
 }
 

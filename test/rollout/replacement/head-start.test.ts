@@ -22,7 +22,7 @@ function fetchesAfter(at: number, value: LedgerValue, current = 'v1'): number | 
     random: seededRandom(1),
   })
   let effects = machine.step(NOW, { type: 'ledger', value, plans: knownPlans })
-  for (let now = NOW; ; ) {
+  for (let now = NOW; ;) {
     if (effects.some(({ type }) => type === 'stage')) return now - NOW
     const wake = effects.findLast(effect => effect.type === 'wakeAt')
     if (wake?.type !== 'wakeAt') return undefined

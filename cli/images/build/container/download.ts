@@ -23,7 +23,7 @@ export class Download {
   async *bytes(): AsyncGenerator<Uint8Array> {
     const { size } = this.options
     const retries = new Retries(this.options)
-    for (let checkpoint = 0; ; ) {
+    for (let checkpoint = 0; ;) {
       try {
         return yield* this.attempt()
       } catch (error) {

@@ -59,7 +59,7 @@ export class RunProcesses {
       sessions.add(leader.pid)
     const candidates = [...all.values()].filter(info => this.mayBelong(info, all, helpers))
     const found = new Set<ProcessInfo>()
-    for (let size = -1; size !== found.size; ) {
+    for (let size = -1; size !== found.size;) {
       size = found.size
       for (const info of candidates) {
         const parent = all.get(info.parent)

@@ -157,7 +157,7 @@ export class Instances implements OverlapSteps {
   }
 
   async drainOld(signal: AbortSignal): Promise<void> {
-    for (let seen = -1; seen !== this.switches && this.phase === 'trial' && this.serving === this.second; ) {
+    for (let seen = -1; seen !== this.switches && this.phase === 'trial' && this.serving === this.second;) {
       seen = this.switches
       await this.waitForClients(this.first, signal)
     }

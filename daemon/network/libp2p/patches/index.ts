@@ -13,7 +13,6 @@
 // | mdns-socket             | @libp2p/mdns     | the field `mdns`                          | use every interface             |
 // | noise-streams           | noise            | `createSecureConnection`                  | encrypt straight into a socket  |
 // | peer-store              | libp2p           | new streams call `peerStore.merge`        | skip a lock for each stream     |
-// | promise-with-resolvers* | Node.js 20       | `Promise` can be extended                 | run libp2p at all               |
 // | read-buffer             | Node.js          | a socket's `_handle` and `kBuffer`        | read without allocating         |
 // | relay-reservations      | circuit-relay-v2 | `reservationStore`, at both ends          | renew reservations              |
 // | tcp-sockets             | @libp2p/tcp      | a listener's `server`; `source` as socket | share the port, use the socket  |

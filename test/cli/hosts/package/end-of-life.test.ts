@@ -2,10 +2,6 @@ import { expect, test } from 'vitest'
 import { endOfLifeNotice } from '../../../../cli/hosts/package/end-of-life.ts'
 
 test.each([
-  ['20.20.2', '2026-04-30'],
-  ['22.12.0', '2027-04-30'],
-  ['24.1.0', '2028-04-30'],
-  ['25.0.0', '2026-06-01'],
   ['26.1.0', '2029-04-30'],
   ['27.0.0', '2030-04-30'],
 ])('warns about packaging Node %s after its end of life on %s', (version, lastDay) => {

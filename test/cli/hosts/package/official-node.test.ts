@@ -11,18 +11,18 @@ import { download } from '../../../../cli/hosts/package/download.ts'
 import { officialNode } from '../../../../cli/hosts/package/official-node.ts'
 import { fakeArmBinary } from '../../../packaging/support.ts'
 
-const NAME = 'node-v22.12.0-linux-armv7l'
-const PATH = `/dist/v22.12.0/${NAME}.tar.gz`
+const NAME = 'node-v26.12.0-linux-armv7l'
+const PATH = `/dist/v26.12.0/${NAME}.tar.gz`
 
 const archiveOf = async (version: string): Promise<Buffer> => {
   const files = { 'README.md': 'read me', LICENSE: 'Node.js licence', 'bin/node': fakeArmBinary(version) }
   const tree = new Map(Object.entries(files).map(([path, content]) => [`${NAME}/${path}`, file(content)]))
   return compress(await tarOf(tree, new Date(0)))
 }
-const ARCHIVE = await archiveOf('22.12.0')
-const ALTERED = await archiveOf('22.13.0')
+const ARCHIVE = await archiveOf('26.12.0')
+const ALTERED = await archiveOf('26.13.0')
 const BUILD = {
-  version: '22.12.0',
+  version: '26.12.0',
   platform: 'linux-armv7l',
   sha256: createHash('sha256').update(ARCHIVE).digest('hex'),
 }
@@ -51,7 +51,7 @@ test('downloads Node through a redirect, and then works offline from the cache',
   const { get, requests, stop } = await mirror(({ url }, response) =>
     url === PATH ? response.writeHead(302, { location: '/moved' }).end() : response.end(ARCHIVE),
   )
-  const expected = { version: '22.12.0', architecture: 'armhf', licence: 'Node.js licence' }
+  const expected = { version: '26.12.0', architecture: 'armhf', licence: 'Node.js licence' }
   expect(await get()).toMatchObject(expected)
   stop()
   expect(await get()).toMatchObject(expected)
@@ -62,13 +62,13 @@ test('replaces a cached file that was altered', async () => {
   const { get, requests, cached } = await mirror((_, response) => response.end(ARCHIVE))
   await get()
   writeFileSync(cached, ALTERED)
-  for (const _ of [1, 2]) expect((await get()).version).toBe('22.12.0')
+  for (const _ of [1, 2]) expect((await get()).version).toBe('26.12.0')
   expect(requests).toHaveLength(2)
 })
 
 test('needs no writable cache', async () => {
   const { get } = await mirror((_, response) => response.end(ARCHIVE))
-  expect((await get({ XDG_CACHE_HOME: import.meta.filename })).version).toBe('22.12.0')
+  expect((await get({ XDG_CACHE_HOME: import.meta.filename })).version).toBe('26.12.0')
 })
 
 const HALF = ARCHIVE.subarray(0, ARCHIVE.length / 2)

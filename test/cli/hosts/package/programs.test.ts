@@ -18,12 +18,12 @@ const recipeOf = (node: string, build = realpathSync(join(ROOT, 'dist'))): Recip
 
 async function unpackedTarball(): Promise<string> {
   const dir = workspace()
-  execFileSync('tar', ['-xf', '-', '-C', dir], { input: await tarballOf(recipeOf('22.12.0')) })
+  execFileSync('tar', ['-xf', '-', '-C', dir], { input: await tarballOf(recipeOf('26.12.0')) })
   return join(dir, 'fleetd')
 }
 
 test('a package has the native modules of every architecture of hosts, and none for other systems', () => {
-  const modules = [...programsOf(recipeOf('22.12.0')).keys()].flatMap(path => /prebuilds\/(.*)/.exec(path)?.[1] ?? [])
+  const modules = [...programsOf(recipeOf('26.12.0')).keys()].flatMap(path => /prebuilds\/(.*)/.exec(path)?.[1] ?? [])
   expect(modules.sort()).toEqual([
     'linux-arm/classic-level.armv6.node',
     'linux-arm/classic-level.armv7.node',
@@ -35,7 +35,7 @@ test('a package has the native modules of every architecture of hosts, and none 
 test("an installed package assembles the same package again, without the user's files beside it", async () => {
   const installed = await unpackedTarball()
   writeFileSync(join(installed, 'operator.key'), 'secret')
-  const [again, direct] = await Promise.all([tarballOf(recipeOf('24.1.0', installed)), tarballOf(recipeOf('24.1.0'))])
+  const [again, direct] = await Promise.all([tarballOf(recipeOf('26.1.0', installed)), tarballOf(recipeOf('26.1.0'))])
   expect(again.equals(direct)).toBe(true)
 })
 
@@ -43,11 +43,11 @@ test('the SBOM lists the included Node in place of an earlier one, and a damaged
   const installed = await unpackedTarball()
   const components = [
     { type: 'library', name: 'zod' },
-    { type: 'platform', name: 'node', version: '22.12.0' },
+    { type: 'platform', name: 'node', version: '26.12.0' },
   ]
   writeFileSync(join(installed, 'sbom.cdx.json'), JSON.stringify({ components }))
-  const sbom = JSON.parse(String(contentOf(programsOf(recipeOf('24.1.0', installed)), 'sbom.cdx.json')))
-  expect(sbom.components).toMatchObject([{ name: 'zod' }, { name: 'node', version: '24.1.0' }])
+  const sbom = JSON.parse(String(contentOf(programsOf(recipeOf('26.1.0', installed)), 'sbom.cdx.json')))
+  expect(sbom.components).toMatchObject([{ name: 'zod' }, { name: 'node', version: '26.1.0' }])
   rmSync(join(installed, 'zstd.wasm'))
-  expect(() => programsOf(recipeOf('24.1.0', installed))).toThrow(/zstd\.wasm.*install fleetctl again/)
+  expect(() => programsOf(recipeOf('26.1.0', installed))).toThrow(/zstd\.wasm.*install fleetctl again/)
 })

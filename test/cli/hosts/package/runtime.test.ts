@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { prebuildsOf } from '../../../../cli/hosts/package/architectures.ts'
-import { misfit } from '../../../../cli/hosts/package/choose-node.ts'
+import { chooseNode, misfit } from '../../../../cli/hosts/package/choose-node.ts'
 import { foreignLibraries, libraryDepends } from '../../../../cli/hosts/package/depends.ts'
 import { parseElf } from '../../../../cli/hosts/package/elf.ts'
-import { readRuntime, SUPPORTED_NODE } from '../../../../cli/hosts/package/runtime.ts'
+import { OLDEST_NODE, readRuntime } from '../../../../cli/hosts/package/runtime.ts'
 import { MANIFEST, ROOT } from '../../../../packaging/project.ts'
 import { runtimeAt } from '../../../../packaging/self-contained.ts'
 import { ARM_BINARY, fakeArmNode } from '../../../packaging/support.ts'
@@ -34,19 +34,19 @@ test('a package depends on the newest library version that any of its binaries n
   expect(() => libraryDepends([{ machine: 62, libraries: [], versions: ['GLIBCXX_3.4.99'] }])).toThrow('3.4.99')
 })
 
-test.each(['20.19.0', '22.12.0', '26.1.0'])(
+test.each(['26.0.0', '27.1.0'])(
   'accepts Node %s for packaging, and detects the architecture of its binary',
   version => {
     expect(readRuntime(fakeArmNode(dir, version))).toMatchObject({ version, architecture: 'armhf' })
   },
 )
 
-test.each(['18.20.0', '20.9.0', '21.7.0', '22.11.0'])('rejects the unsupported Node version %s', version => {
+test.each(['9.11.2', '20.20.2', '25.9.0'])('rejects the unsupported Node version %s', version => {
   expect(() => readRuntime(fakeArmNode(dir, version))).toThrow(`it is Node ${version}, and fleetd needs`)
 })
 
 test('rejects a Node binary that cannot run on the target host or has no licence file', () => {
-  const node = fakeArmNode(dir, '22.12.0')
+  const node = fakeArmNode(dir, '26.1.0')
   expect(() => runtimeAt(node, 'arm64')).toThrow(/it is for armhf, not arm64; .* --node/)
   expect(() => readRuntime(dir)).toThrow('it is not a file')
   expect(() => readRuntime(ARM_BINARY)).toThrow('it is not Node')
@@ -61,7 +61,7 @@ test('rejects a Node binary that cannot run on the target host or has no licence
 })
 
 test('fleetctl and package.json support the same versions of Node', () => {
-  expect(SUPPORTED_NODE).toBe(MANIFEST.engines.node)
+  expect(`>=${OLDEST_NODE}`).toBe(MANIFEST.engines.node)
 })
 
 test.skipIf(process.platform !== 'linux')('a loader outside /lib, as on NixOS, counts as a foreign library', () => {
@@ -78,12 +78,12 @@ test.each([
   [['GLIBC_2.38'], ['GLIBC_2.34', 'GLIBCXX_3.4.29'], 'GLIBC_2.38'],
   [['GLIBCXX_3.4.30'], ['GLIBC_2.34', 'GLIBCXX_3.4.29'], 'GLIBCXX_3.4.30'],
 ])('a Node that needs %j, on a host that has %j, lacks %s', (needed, versions, lacking) => {
-  const platform = { architecture: 'amd64', versions, installsLibraries: true } as const
+  const platform = { architecture: 'amd64', versions } as const
   expect(misfit({ machine: 62, libraries: [], versions: needed }, platform)?.match(/needs (\S+),/)?.[1]).toBe(lacking)
 })
 
-test('a Node that needs libatomic fits only if a package manager can install that', () => {
-  const elf = { machine: 62, libraries: ['libatomic.so.1'], versions: [] }
-  const reason = (installsLibraries: boolean) => misfit(elf, { architecture: 'amd64', versions: [], installsLibraries })
-  expect([reason(true), reason(false)]).toEqual([undefined, expect.stringContaining('libatomic')])
+test('an armhf host, for which Node has no official build, needs a package that was built for it', async () => {
+  await expect(chooseNode({} as never, { architecture: 'armhf', versions: [] })).rejects.toThrow(
+    /no official build for armhf; .*--node FILE/,
+  )
 })

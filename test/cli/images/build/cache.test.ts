@@ -64,7 +64,7 @@ function tick(dir: string): void {
     writeFileSync(`${dir}.tick`, 'x')
     return statSync(`${dir}.tick`, { bigint: true }).ctimeNs
   }
-  for (const first = stamp(); stamp() === first; );
+  for (const first = stamp(); stamp() === first;);
 }
 
 test('a rebuild reads only the chunks around changed files', async () => {

@@ -54,7 +54,7 @@ test('pagination returns every tag once, in lexical order', () => {
   fc.assert(
     fc.property(tags, fc.integer({ min: 1, max: 9 }), (all, n) => {
       const seen: string[] = []
-      for (let last: string | undefined; ; ) {
+      for (let last: string | undefined; ;) {
         const { items, next } = page(all, tag => tag, { n: String(n), last })
         expect(items.length).toBeLessThanOrEqual(n)
         seen.push(...items)

@@ -369,7 +369,7 @@ describe('discovery', () => {
   test('lists tags in lexical order, with and without pagination', async () => {
     expect((await get('/v2/lists/tags/list')).json()).toEqual({ name: 'lists', tags: ['_x', 'a', 'b', 'C', 'd.1'] })
     const seen: string[] = []
-    for (let url: string | undefined = '/v2/lists/tags/list?n=2'; url !== undefined; ) {
+    for (let url: string | undefined = '/v2/lists/tags/list?n=2'; url !== undefined;) {
       const { headers, json } = await get(url)
       seen.push((json() as { tags: string[] }).tags.join())
       url = /^<(.*)>; rel="next"$/.exec(headers.link ?? '')?.[1]

@@ -126,7 +126,7 @@ describe('audit log segments', () => {
     const again = await openSegments(folder, node)
     const all = await lines(again)
     const pieces: string[] = []
-    for (let place: AuditPosition | undefined = { entry: 1, line: 0 }; place !== undefined; ) {
+    for (let place: AuditPosition | undefined = { entry: 1, line: 0 }; place !== undefined;) {
       let next: AuditPosition | undefined
       for await (const { line, next: behind } of again.read(place)) {
         pieces.push(line)

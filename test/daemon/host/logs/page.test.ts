@@ -95,7 +95,7 @@ describe('log pagination', () => {
     const writer = await LogWriter.open(path, true)
     let written = 0
     const writeLines = async (count: number): Promise<void> => {
-      for (const end = written + count; written < end; )
+      for (const end = written + count; written < end;)
         await writer.write(Buffer.from(`${`${++written}`.padEnd(49_999)}\n`))
     }
     await writeLines(3)

@@ -1,4 +1,3 @@
-import '../../../../daemon/network/libp2p/patches/promise-with-resolvers.ts'
 import { randomBytes } from 'node:crypto'
 import { connect } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'

@@ -12,7 +12,7 @@ test.each([
   async (bytes, kept) => {
     const admit = createGossipBacklog()
     const useUpTurn = () => {
-      for (const until = performance.now() + 9; performance.now() < until; );
+      for (const until = performance.now() + 9; performance.now() < until;);
       return true
     }
     await new Promise(setImmediate)

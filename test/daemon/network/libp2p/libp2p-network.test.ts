@@ -1,4 +1,3 @@
-import '../../../../daemon/network/libp2p/patches/promise-with-resolvers.ts'
 import { spawn } from 'node:child_process'
 import { createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'

@@ -7,8 +7,7 @@ const A = 'a' as NodeId
 const B = 'b' as NodeId
 
 type Message =
-  | { type: 'open'; id: string; after: readonly string[] }
-  | { type: 'answer'; id: string; accepted: boolean }
+  { type: 'open'; id: string; after: readonly string[] } | { type: 'answer'; id: string; accepted: boolean }
 
 /** The state of one peer in a simplified model of how links.ts sets up a link. The model omits streams. */
 interface Side {

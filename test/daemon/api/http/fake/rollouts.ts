@@ -79,7 +79,7 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
       listeners.add(onPush)
       signal.addEventListener('abort', onPush)
       try {
-        for (let told: RolloutStatusView | undefined; !signal.aborted; ) {
+        for (let told: RolloutStatusView | undefined; !signal.aborted;) {
           if (told !== fake.status) {
             told = fake.status
             void update(told)

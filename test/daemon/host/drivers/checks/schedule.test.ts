@@ -13,7 +13,7 @@ interface Outcome {
 
 function simulate(check: Check, works: (at: number) => boolean, probeMs = 0): Outcome {
   const outcome: Outcome = { probes: [], reached: {} }
-  for (let schedule = UNPROBED; schedule.nextAt <= 8 * (check.interval + probeMs); ) {
+  for (let schedule = UNPROBED; schedule.nextAt <= 8 * (check.interval + probeMs);) {
     const [beganAt, endedAt] = [schedule.nextAt, schedule.nextAt + probeMs]
     outcome.probes.push(beganAt)
     schedule = afterProbe(schedule, check, { problem: works(beganAt) ? undefined : 'refused', beganAt, endedAt })

@@ -32,7 +32,7 @@ describe("an image's HEALTHCHECK", () => {
   function verdicts(healthcheck: settings.Healthcheck, works: (second: number) => boolean): Record<string, number> {
     const [check] = checksOf({ Test: ['CMD', 'check'], ...healthcheck })
     const reached: Record<string, number> = {}
-    for (let now = 0, tally = UNKNOWN; now < 600_000; ) {
+    for (let now = 0, tally = UNKNOWN; now < 600_000;) {
       const next = advance(tally, works(now / 1000) ? undefined : 'exit 1', check!, now)
       tally = next.tally
       if (tally.verdict !== 'waiting') reached[tally.verdict] ??= now / 1000

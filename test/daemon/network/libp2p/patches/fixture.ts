@@ -1,4 +1,3 @@
-import '../../../../../daemon/network/libp2p/patches/promise-with-resolvers.ts'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { tcp } from '@libp2p/tcp'
