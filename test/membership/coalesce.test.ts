@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { COALESCE, type Coalescer, createCoalescer, lastOfMember } from '../../membership/coalesce.ts'
 import { millis } from '../../protocol/index.ts'
@@ -34,8 +34,8 @@ function play(coalescer: Coalescer<Item>, schedule: readonly { gap: number; key:
   return { handed, given }
 }
 
-test('each batch holds the latest item per key, in arrival order', () => {
-  fc.assert(
+test('each batch holds the latest item per key, in arrival order', async () => {
+  await fc.assert(
     fc.property(arrivals, schedule => {
       const { handed, given } = play(
         createCoalescer<Item>(item => item.key, COALESCE),
@@ -54,8 +54,8 @@ test('each batch holds the latest item per key, in arrival order', () => {
   )
 })
 
-test('flushes a batch when it reaches its maximum age or after a quiet period, whichever comes first', () => {
-  fc.assert(
+test('flushes a batch when it reaches its maximum age or after a quiet period, whichever comes first', async () => {
+  await fc.assert(
     fc.property(arrivals, schedule => {
       const { handed, given } = play(
         createCoalescer<Item>(item => item.key, COALESCE),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Frame } from '../../membership/state/frames.ts'
 import { createTokenBucket } from '../../membership/token-bucket.ts'
@@ -7,8 +7,8 @@ import { bench, nodeNumber, record, T0 } from './support.ts'
 
 const A = nodeNumber(1)
 
-test('never grants more than burst plus refill, and take() succeeds exactly when readyAt() predicts', () => {
-  fc.assert(
+test('never grants more than burst plus refill, and take() succeeds exactly when readyAt() predicts', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ wait: fc.nat(400), amount: fc.integer({ min: 1, max: 4 }) }), {
         minLength: 1,

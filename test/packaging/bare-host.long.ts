@@ -14,7 +14,7 @@ import {
   inNetworkOf,
   prepareForContainers,
 } from './bare-fleet.ts'
-import { daemonPid, put, SET_MODE, userOf } from './debian-host.ts'
+import { daemonPid, downloadFromMirror, put, SET_MODE, userOf } from './debian-host.ts'
 
 // Runs `host add` with no flag on a Debian host and on one without dpkg. The second is Debian too, with its package tools
 // out of reach and a stand-in for dnf. Each test depends on the state left by the previous test.
@@ -35,6 +35,7 @@ for word; do
   tar) ln -s /opt/debian/tar /usr/bin ;;
   perl-*) ln -sf /opt/debian/perl /usr/bin ;;
   conntrack-tools) names="$names conntrack" ;;
+  libatomic) names="$names libatomic1" ;;
   iproute) names="$names iproute2" ;;
   iptables-nft) names="$names iptables" ;;
   wireguard-tools) names="$names wireguard-tools wireguard-go" ;;
@@ -63,7 +64,12 @@ describe.skipIf(lacks(...BARE_FLEET_NEEDS, STATIC_BUSYBOX, CADDY, 'curl'))(
     beforeAll(async () => {
       fleet = await bootBareFleet(['debian', 'other'])
       other = fleet.hosts[1]!
-      for (const host of fleet.hosts) prepareForContainers(host)
+      for (const host of fleet.hosts) {
+        // Node needs it, and a minimal system lacks it.
+        host.run('dpkg', '--purge', 'libatomic1')
+        prepareForContainers(host)
+        downloadFromMirror(host, 'libatomic1')
+      }
       other.run('sh', '-ec', HIDE_DEBIAN)
       put(other, 'usr/bin/dnf', DNF, 0o755)
       await fleet.type(INSTALL_FLEETCTL)
@@ -74,7 +80,7 @@ describe.skipIf(lacks(...BARE_FLEET_NEEDS, STATIC_BUSYBOX, CADDY, 'curl'))(
       const output = await hostAdd()
       console.log(output)
       expect(output).not.toMatch(/^warning: (?!the package includes Node)/m)
-      expect(dnfLog()).toMatch(/ tar\n.* podman netavark .*\n.* conntrack-tools .* perl-interpreter /)
+      expect(dnfLog()).toMatch(/ tar\n.* libatomic\n.* podman netavark .*\n.* conntrack-tools .* perl-interpreter /)
       const [expected, found] = fleet.hosts.map(host => host.run('sh', '-ec', LAYOUT))
       expect(found!.replace(/^\/usr\/share\/fleetd\/(uninstall|version) .*\n/gm, '')).toBe(expected)
       expect(other.run(SET_MODE)).toBe('root\n')

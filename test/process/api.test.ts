@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { Agent, request } from 'node:http'
 import { join } from 'node:path'
 import { Validator } from '@seriousme/openapi-schema-validator'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import pLimit from 'p-limit'
 import { expect, test } from 'vitest'
 import { problemSchema } from '../../protocol/api/problem.ts'
@@ -37,7 +37,7 @@ test(`never returns 500 for ${CALLS} valid and invalid requests generated from t
         return { ...body, addresses: body.addresses.map(each => (typeof each === 'string' ? '127.0.0.1:1' : each)) }
       return body
     }
-    const calls = fc.sample(callsOf(description, ['POST /v1/leave', 'POST /v1/shutdown'], tame), {
+    const calls = await fc.sample(callsOf(description, ['POST /v1/leave', 'POST /v1/shutdown'], tame), {
       numRuns: CALLS,
       seed: SEED,
     })

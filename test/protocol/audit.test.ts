@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   AUDIT_KINDS,
@@ -51,8 +51,8 @@ function examine(lines: readonly string[], heads: readonly SignedHead[] = []): A
 }
 
 describe('an audit log', () => {
-  it('finds no problems in an unmodified audit log', () => {
-    fc.assert(
+  it('finds no problems in an unmodified audit log', async () => {
+    await fc.assert(
       fc.property(log(), ({ lines, heads }) => {
         const report = examine(lines, heads)
         expect(report).toMatchObject({ first: 1, last: lines.length, entries: lines.length, heads: lines.length })
@@ -75,8 +75,8 @@ describe('an audit log', () => {
     expect(readLine(line).entry?.text).toHaveLength(1_024)
   })
 
-  it('identifies the modified entry after a single-byte change', () => {
-    fc.assert(
+  it('identifies the modified entry after a single-byte change', async () => {
+    await fc.assert(
       fc.property(log(), fc.nat(), fc.integer({ min: 1, max: 255 }), ({ lines }, place, flip) => {
         const bytes = Buffer.from(lines.map(line => `${line}\n`).join(''))
         const at = place % bytes.byteLength
@@ -96,8 +96,8 @@ describe('an audit log', () => {
     )
   })
 
-  it('detects removed, duplicated and reordered entries', () => {
-    fc.assert(
+  it('detects removed, duplicated and reordered entries', async () => {
+    await fc.assert(
       fc.property(log(3), fc.nat(), fc.nat(), ({ lines }, one, other) => {
         const a = one % (lines.length - 1)
         const b = a + 1 + (other % (lines.length - 1 - a))
@@ -127,8 +127,8 @@ describe('an audit log', () => {
     expect(examine([...lines.slice(2), said.line], heads)).toMatchObject({ first: 3, last: 5, problems: [] })
   })
 
-  it('detects a truncated log by comparing it with stored hashes of its entries', () => {
-    fc.assert(
+  it('detects a truncated log by comparing it with stored hashes of its entries', async () => {
+    await fc.assert(
       fc.property(log(2), fc.nat(), ({ lines, heads }, cut) => {
         const left = 1 + (cut % (lines.length - 1))
         expect(examine(lines.slice(0, left)).problems).toEqual([])
@@ -137,8 +137,8 @@ describe('an audit log', () => {
     )
   })
 
-  it('detects a rewritten and rehashed entry by comparing the log with a previously stored hash', () => {
-    fc.assert(
+  it('detects a rewritten and rehashed entry by comparing the log with a previously stored hash', async () => {
+    await fc.assert(
       fc.property(fc.array(what, { minLength: 2, maxLength: 8 }), fc.nat(), fc.nat(), (whats, place, kept) => {
         const { heads } = logOf(whats)
         const at = place % whats.length
@@ -160,8 +160,8 @@ describe('an audit log', () => {
     expect(examine(other.lines).problems).toMatchObject([{ entry: 1 }])
   })
 
-  it('never throws on arbitrary input', () => {
-    fc.assert(
+  it('never throws on arbitrary input', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string({ unit: 'binary' })), lines => {
         examine(lines)
       }),

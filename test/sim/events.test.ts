@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Fault, type Options, runEvents } from './events-world.ts'
 import { SWEEP, seedCount } from './seeds.ts'
@@ -17,8 +17,8 @@ const ROUGH: Options = {
 const lost = (run: ReturnType<typeof runEvents>): number =>
   run.logs.flatMap(({ items }) => items.filter(({ type }) => type === 'lost')).length
 
-test('delivers every event exactly once and in order despite network faults and crashes', () => {
-  fc.assert(
+test('delivers every event exactly once and in order despite network faults and crashes', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed })
       expect(run.broken).toEqual([])
@@ -30,9 +30,9 @@ test('delivers every event exactly once and in order despite network faults and 
   )
 }, 120_000)
 
-test('reports events evicted during a long partition as lost, and delivers the rest once, in order', () => {
+test('reports events evicted during a long partition as lost, and delivers the rest once, in order', async () => {
   let gone = 0
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 2 ** 30 }), seed => {
       const run = runEvents({ ...ROUGH, seed, cuts: 4, cutLength: 30_000, bounds: { count: 12, bytes: 8_192 } })
       gone += lost(run)

@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createWheel } from './wheel.ts'
 
-test('runs events in time order, for both short and long delays', () => {
+test('runs events in time order, for both short and long delays', async () => {
   const delay = fc.oneof(fc.integer({ min: 0, max: 20 }), fc.integer({ min: 0, max: 100_000 }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(delay, fc.array(delay, { maxLength: 3 })), { maxLength: 40 }), plan => {
       const start = 1_750_000_000_000
       const wheel = createWheel(start)

@@ -17,10 +17,11 @@ import type { Need } from './needs.ts'
 import { eventually } from './wait.ts'
 
 // Boots a minimal Debian 12 guest in separate namespaces, so that packages can be tested without touching this machine.
-// The guest has its own systemd and sshd, but no Node. D-Bus and procps are installed only for the tests.
+// The guest has its own systemd and sshd, but no Node. D-Bus and procps are installed only for the tests, and libatomic
+// so that dpkg can install the package without a mirror.
 
 const SUITE = 'bookworm'
-const PACKAGES = 'systemd,openssh-server,dbus,procps'
+const PACKAGES = 'systemd,openssh-server,dbus,procps,libatomic1'
 
 export const DEBIAN_NEEDS: readonly Need[] = [
   ...['root', 'debootstrap', 'dpkg-deb', 'unshare', 'nsenter', 'ip'],
@@ -134,7 +135,7 @@ export async function bootDebian(): Promise<Debian> {
 /** Returns the path of a tar file of the Debian root file system, which is built on first use and cached. */
 export function installed(): string {
   const cache = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test')
-  const base = join(cache, `${SUITE}.tar`)
+  const base = join(cache, `${SUITE}-${PACKAGES}.tar`)
   if (existsSync(base)) return base
   mkdirSync(cache, { recursive: true })
   const tree = mkdtempSync(join(cache, 'making-'))

@@ -28,6 +28,9 @@ interface Options extends RolloutStartOptions {
 /** A group that needs upgrading, with the names of its outdated hosts. */
 type Work = GroupUpgrade & { readonly names: readonly string[] }
 
+const LIBRARY_HINT =
+  'if the new fleetd exited at once, the host may lack a library that Node needs; install libatomic1 (libatomic with dnf) there, and upgrade again'
+
 const IDLE_PHASES: readonly string[] = ['idle', 'done', 'rolled-back', 'aborted', 'paused']
 
 export async function upgrade(context: Context, path: string | undefined, options: Options): Promise<number> {
@@ -47,6 +50,8 @@ export async function upgrade(context: Context, path: string | undefined, option
     const image = await publish(context, signer, measured, manifest)
     let code = 0
     for (const each of work) if (code === 0) code = await upgradeGroup(context, signer, { ...each, image }, planOptions)
+    // The launcher reports only that a daemon exited, and not that it could not be loaded.
+    if (code !== 0 && found.architecture !== undefined) warn(context, LIBRARY_HINT)
     if (options.sign === undefined) showVersions(context, await hostsOf(context, options.group))
     return code
   } finally {

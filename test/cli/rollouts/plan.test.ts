@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { adjustments } from '../../../cli/rollouts/plan/adjustments.ts'
 import { composePlan, type PlanRequest } from '../../../cli/rollouts/plan/compose.ts'
@@ -192,8 +192,8 @@ test('computes a percentage budget from the whole group rather than the selected
   expect(compose(4, { maxUnavailable: 4 }, '25%', 4).maxUnavailable).toBe(1)
 })
 
-test('a plan lists each node once and alternates between zones, regardless of the input order', () => {
-  fc.assert(
+test('a plan lists each node once and alternates between zones, regardless of the input order', async () => {
+  await fc.assert(
     fc.property(fc.shuffledSubarray(NODES, { minLength: 1 }), nodes => {
       const from = draft(24)
       const roster = from.roster.filter(entry => nodes.includes(entry.node))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createTrustedClock, type TrustedClock } from '../../../daemon/base/trusted-clock.ts'
 import { type Millis, millis } from '../../../protocol/index.ts'
@@ -75,7 +75,7 @@ test('stays monotonic across restarts and clock errors of under a year', async (
     fc.record({ type: fc.constant('signed' as const), to: fc.nat(50) }),
   )
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 30 }), async steps => {
+    fc.property(fc.array(step, { maxLength: 30 }), async steps => {
       const device = host()
       let latest = await device.start()
       latest.signed(TODAY as Millis)

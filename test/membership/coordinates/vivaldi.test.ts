@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { createCoordinates, isPlaced, ORIGIN, rttBetween } from '../../../membership/coordinates/vivaldi.ts'
 import {
@@ -95,8 +95,8 @@ const claim = fc.tuple(
 const movedBy = (a: Coordinate, b: Coordinate): number =>
   Math.hypot(...a.vector.map((value, index) => value - b.vector[index]!)) + Math.abs(a.height - b.height)
 
-test('the coordinate stays in range and RTT estimates stay finite, whatever peers send', () => {
-  fc.assert(
+test('the coordinate stays in range and RTT estimates stay finite, whatever peers send', async () => {
+  await fc.assert(
     fc.property(fc.array(claim, { maxLength: 60 }), fc.integer(), (claims, seed) => {
       const node = createCoordinates(seededRandom(seed))
       for (const [peer, theirs, rtt] of claims) {
@@ -112,8 +112,8 @@ test('the coordinate stays in range and RTT estimates stay finite, whatever peer
   )
 })
 
-test('bounds how far a single measurement can move the coordinate', () => {
-  fc.assert(
+test('bounds how far a single measurement can move the coordinate', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(inRange, fc.double({ min: 0, max: 5, noNaN: true })), { maxLength: 30 }), claims => {
       const node = createCoordinates(seededRandom(1))
       for (const [index, [theirs, rtt]] of claims.entries()) {
@@ -177,8 +177,8 @@ test('resets a coordinate that drifts out of range', () => {
   expect(isSane(node.own)).toBe(true)
 })
 
-test('round-trips a packed coordinate at single precision', () => {
-  fc.assert(
+test('round-trips a packed coordinate at single precision', async () => {
+  await fc.assert(
     fc.property(inRange, coordinate => {
       const bytes = packCoordinate(coordinate)
       expect(bytes.byteLength).toBe(COORDINATE_BYTES)
@@ -190,8 +190,8 @@ test('round-trips a packed coordinate at single precision', () => {
   )
 })
 
-test('unpacks arbitrary bytes to a valid coordinate or undefined', () => {
-  fc.assert(
+test('unpacks arbitrary bytes to a valid coordinate or undefined', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), bytes => {
       const coordinate = unpackCoordinate(bytes)
       expect(coordinate === undefined || isSane(coordinate)).toBe(true)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
 
@@ -17,12 +17,12 @@ test.each<[string, (awareness: Awareness) => void, number]>([
   expect(awareness.score).toBe(2 + by)
 })
 
-test("a node's local health score is always an integer from 0 to 8", () => {
+test("a node's local health score is always an integer from 0 to 8", async () => {
   const step = fc.oneof(
     fc.constantFrom('probeAnswered' as const, 'missedNack' as const, 'refuted' as const),
     fc.double({ min: 0, max: 1e9, noNaN: true }),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step), steps => {
       const awareness = createAwareness()
       for (const each of steps) {

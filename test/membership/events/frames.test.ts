@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   BUCKETS,
@@ -36,8 +36,8 @@ const frame: fc.Arbitrary<EventFrame> = fc.oneof(
   }),
 )
 
-test('round-trips every event frame type', () => {
-  fc.assert(
+test('round-trips every event frame type', async () => {
+  await fc.assert(
     fc.property(frame, each => {
       const bytes = encodeEventFrame(each)
       expect(isEventFrame(bytes)).toBe(true)
@@ -46,8 +46,8 @@ test('round-trips every event frame type', () => {
   )
 })
 
-test('rejects malformed event frames with a FleetError', () => {
-  fc.assert(
+test('rejects malformed event frames with a FleetError', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), fc.boolean(), (bytes, marked) => {
       const given = marked ? Uint8Array.of(0xc1, ...bytes) : bytes
       try {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createOverlay } from '../../../membership/overlay/overlay.ts'
 import { createRings, type Role } from '../../../membership/overlay/rings.ts'
@@ -17,9 +17,9 @@ const overlayOf = (self: NodeId, live: readonly NodeId[], lost: readonly NodeId[
   return overlay
 }
 
-test('ring lookups match a sorted-list model after nodes are added, lost or removed in any order', () => {
+test('ring lookups match a sorted-list model after nodes are added, lost or removed in any order', async () => {
   const change = fc.tuple(fc.constantFrom<Role>('live', 'lost', 'none'), fc.nat({ max: 12 }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 60, size: 'max' }), fc.nat({ max: 14 }), (changes, asked) => {
       const nodeIndex = createNodeIndex()
       const rings = createRings(nodeIndex)
@@ -99,8 +99,8 @@ test('only a bounded number of nodes may monitor a given node in a large fleet',
   expect(may.length).toBeLessThanOrEqual(2 * RINGS * RINGS)
 })
 
-test('every failed node is redialled by one to ten live nodes', () => {
-  fc.assert(
+test('every failed node is redialled by one to ten live nodes', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 40 }), (alive, gone) => {
       const live = nodes(alive)
       const lost = nodes(gone, 1_000)
@@ -136,11 +136,11 @@ test('a node outside the overlay rings connects to three peers, and keeps the ot
   expect(after.slice(0, 2)).toEqual(before.slice(1))
 })
 
-test("the overlay's version number increases when the set of nearby nodes changes", () => {
+test("the overlay's version number increases when the set of nearby nodes changes", async () => {
   const all = nodes(60)
   const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat({ max: 58 }), fc.constantFrom('live', 'lost', 'none')), { maxLength: 80 }),
       changes => {

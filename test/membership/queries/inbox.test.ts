@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createInbox } from '../../../membership/queries/inbox.ts'
 import { ANSWER, type Answer, LIMITS, millis, QUERY, type Query, type Statement } from '../../../protocol/index.ts'
@@ -29,8 +29,8 @@ const answer = (to: Statement<Query>, node: number, type: Answer['type'] = 'ack'
   unsigned(ANSWER, { node: nodeNumber(node), query: to.id, type, payload: new Uint8Array(size) })
 const now = millis(T0)
 
-test('accepts each query at most once despite duplicates and reordering', () => {
-  fc.assert(
+test('accepts each query at most once despite duplicates and reordering', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ epoch: fc.integer({ min: 1, max: 3 }), seq: fc.integer({ min: 1, max: 40 }) }), {
         maxLength: 120,
@@ -63,8 +63,8 @@ test('rejects a query that predates daemon start or has expired', () => {
   expect(inbox.hear(millis(T0 + 1_001 + 5_000 + LIMITS.clockSkew), old)).toBe('late')
 })
 
-test('allows one ack and one response per known query, until its deadline', () => {
-  fc.assert(
+test('allows one ack and one response per known query, until its deadline', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(7_000), fc.constantFrom<Answer['type']>('ack', 'response')), { maxLength: 20 }),
       said => {

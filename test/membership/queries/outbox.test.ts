@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { passes } from '../../../membership/queries/filters.ts'
 import { createOutbox } from '../../../membership/queries/outbox.ts'
@@ -40,7 +40,7 @@ const QUERIES = [
   query(4), // never asked by us
 ] as const
 
-test('counts one ack and one response per node, ignoring late and unsolicited replies', () => {
+test('counts one ack and one response per node, ignoring late and unsolicited replies', async () => {
   const incoming = fc.record({
     to: fc.integer({ min: 0, max: 3 }),
     node: fc.integer({ min: 1, max: 4 }),
@@ -48,7 +48,7 @@ test('counts one ack and one response per node, ignoring late and unsolicited re
     salt: fc.integer({ min: 0, max: 1 }),
     after: fc.nat(1_500),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(incoming, { maxLength: 60 }), list => {
       const outbox = createOutbox()
       for (const each of QUERIES.slice(0, 3)) outbox.begin(millis(T0), each)
@@ -81,11 +81,11 @@ test('reports when all targeted nodes have acked', () => {
   expect(outbox.acknowledged(QUERIES[0].id, [nodeNumber(1), nodeNumber(2)])).toBe(true)
 })
 
-test('scales the default timeout and the response jitter with fleet size', () => {
+test('scales the default timeout and the response jitter with fleet size', async () => {
   expect(defaultTimeout(5)).toBe(3_010)
   expect(defaultTimeout(99)).toBe(6_198)
   expect(defaultTimeout(10_000)).toBe(35_000)
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.nat(),
       fc.integer({ min: 1, max: 20_000 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from '../../../membership/state/digest-tree.ts'
 import { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame } from '../../../membership/state/frames.ts'
@@ -69,23 +69,23 @@ const fields = (value: unknown): unknown =>
     ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, bytesAlike(each)]))
     : value
 
-test('round-trips every frame type', () => {
-  fc.assert(
+test('round-trips every frame type', async () => {
+  await fc.assert(
     fc.property(frame, each => {
       expect(bytesAlike(decodeFrame(encodeFrame(each)))).toEqual(bytesAlike(each))
     }),
   )
 })
 
-test('round-trips every gossip message kind', () => {
-  fc.assert(
+test('round-trips every gossip message kind', async () => {
+  await fc.assert(
     fc.property(item, each => {
       expect(bytesAlike(decodeGossip(encodeGossip(...each)))).toEqual(bytesAlike(each))
     }),
   )
 })
 
-test('throws only FleetError on malformed input', () => {
+test('throws only FleetError on malformed input', async () => {
   const refused = (bytes: Uint8Array): void => {
     try {
       decodeFrame(bytes)
@@ -93,15 +93,15 @@ test('throws only FleetError on malformed input', () => {
       expect(error).toBeInstanceOf(FleetError)
     }
   }
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refused))
-  fc.assert(
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), refused))
+  await fc.assert(
     fc.property(
       fc.json().map(text => encode(JSON.parse(text))),
       refused,
     ),
   )
   // A frame with one byte changed must either decode or be rejected with a FleetError.
-  fc.assert(
+  await fc.assert(
     fc.property(frame, fc.nat(), fc.nat({ max: 255 }), (each, at, byte) => {
       const bytes = Uint8Array.from(encodeFrame(each))
       bytes[at % bytes.length] = byte

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createNodeIndex } from '../../../membership/state/node-index.ts'
 import { createTable, type MembershipTable } from '../../../membership/state/table.ts'
@@ -58,8 +58,8 @@ const tableOf = (list: readonly Op[]): MembershipTable => {
   return table
 }
 
-test('the member table is the same regardless of the order or repetition of its updates', () => {
-  fc.assert(
+test('the member table is the same regardless of the order or repetition of its updates', async () => {
+  await fc.assert(
     fc.property(
       ops.chain(list => fc.tuple(fc.constant(list), fc.shuffledSubarray(list, { minLength: list.length }), ops)),
       ([list, shuffled]) => {
@@ -69,8 +69,8 @@ test('the member table is the same regardless of the order or repetition of its 
   )
 })
 
-test('incremental digests match the digests of a rebuilt table', () => {
-  fc.assert(
+test('incremental digests match the digests of a rebuilt table', async () => {
+  await fc.assert(
     fc.property(ops, list => {
       const table = tableOf(list)
       const again = createTable(createNodeIndex())

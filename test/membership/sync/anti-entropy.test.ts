@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { encodeFrame, type Frame, MAX_WANTED } from '../../../membership/state/frames.ts'
 import { createNodeIndex } from '../../../membership/state/node-index.ts'
@@ -79,12 +79,12 @@ function exchange(
   return cost
 }
 
-test('any two member tables converge after one exchange', () => {
+test('any two member tables converge after one exchange', async () => {
   const pile = fc.array(fc.record({ node: fc.nat({ max: 300 }), seq: fc.integer({ min: 1, max: 3 }) }), {
     maxLength: 200,
   })
   const docs = fc.array(fc.nat({ max: 30 }), { maxLength: 20 })
-  fc.assert(
+  await fc.assert(
     fc.property(pile, pile, docs, docs, (mine, theirs, myDocs, theirDocs) => {
       const said = new Map<string, Statement<NodeRecord>>()
       const fill = (table: MembershipTable, list: typeof mine, documents: readonly number[]): void => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { examine, type Happening, mostAtOnce, type Sighting, type Trace } from './checker.ts'
 
@@ -106,13 +106,13 @@ test('counts a down node against the budget only until it is written off', () =>
   expect(examine(off(1_615)).join()).toMatch(/I1: 3 members/)
 })
 
-test('mostAtOnce matches a brute-force count of overlapping intervals', () => {
+test('mostAtOnce matches a brute-force count of overlapping intervals', async () => {
   const interval = fc.record({
     node: fc.constantFrom('a', 'b', 'c', 'd'),
     begin: fc.nat(30),
     long: fc.integer({ min: 1, max: 9 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(interval), drawn => {
       const list = drawn.map(({ node, begin, long }) => ({ node, begin, end: begin + long }))
       const counted = Array.from(

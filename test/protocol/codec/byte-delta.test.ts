@@ -1,18 +1,18 @@
 import { randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyDelta, encode, encodeDelta } from '../../../protocol/index.ts'
 import { refusal, thrown } from '../fleet.ts'
 
 const MAX = 1 << 20
 
-test('applying a delta rebuilds data that mixes pieces of the base with new bytes', () => {
+test('applying a delta rebuilds data that mixes pieces of the base with new bytes', async () => {
   const piece = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.tuple(fc.nat(600), fc.nat(400)))
   const base = fc.oneof(
     fc.uint8Array({ maxLength: 600, size: 'max' }),
     fc.uint8Array({ max: 1, maxLength: 600, size: 'max' }),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(base, fc.array(piece), (from, pieces) => {
       const target = Buffer.concat(
         pieces.map(each => (Array.isArray(each) ? from.subarray(each[0], each[0] + each[1]) : each)),

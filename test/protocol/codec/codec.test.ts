@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Packr } from 'msgpackr'
 import { describe, expect, it } from 'vitest'
 import { decode, encode, FleetError } from '../../../protocol/index.ts'
@@ -40,8 +40,8 @@ const { value: plain } = fc.letrec<{ value: unknown }>(tie => ({
 }))
 
 describe('msgpack encoding', () => {
-  it('round-trips arbitrary values', () => {
-    fc.assert(
+  it('round-trips arbitrary values', async () => {
+    await fc.assert(
       fc.property(plain, value => {
         expect(normal(decode(encode(value), LIMIT))).toEqual(value)
       }),
@@ -49,8 +49,8 @@ describe('msgpack encoding', () => {
     )
   })
 
-  it('encodes deterministically', () => {
-    fc.assert(
+  it('encodes deterministically', async () => {
+    await fc.assert(
       fc.property(plain, value => {
         const bytes = encode(value)
         encode({ something: 'else' })
@@ -120,12 +120,12 @@ describe('malformed input', () => {
     }
   }
 
-  it('throws only FleetError for random bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), fleetErrorOrValue), { numRuns: caseCount(5000) })
+  it('throws only FleetError for random bytes', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), fleetErrorOrValue), { numRuns: caseCount(5000) })
   })
 
-  it('throws only FleetError for corrupted messages', () => {
-    fc.assert(
+  it('throws only FleetError for corrupted messages', async () => {
+    await fc.assert(
       fc.property(
         plain,
         fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 8 }),
@@ -139,8 +139,8 @@ describe('malformed input', () => {
     )
   })
 
-  it('rejects truncated messages and trailing bytes', () => {
-    fc.assert(
+  it('rejects truncated messages and trailing bytes', async () => {
+    await fc.assert(
       fc.property(plain, fc.uint8Array({ minLength: 1, maxLength: 4 }), (value, more) => {
         const bytes = encode(value)
         for (let end = 0; end < Math.min(bytes.length, 200); end++) refused(bytes.subarray(0, end))

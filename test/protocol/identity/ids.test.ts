@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { base58btc } from 'multiformats/bases/base58'
 import { describe, expect, it } from 'vitest'
 import {
@@ -16,8 +16,8 @@ import { refusal, thrown } from '../fleet.ts'
 const seed = fc.uint8Array({ minLength: 32, maxLength: 32 })
 
 describe('a node id', () => {
-  it('round-trips between a node ID and its public key', () => {
-    fc.assert(
+  it('round-trips between a node ID and its public key', async () => {
+    await fc.assert(
       fc.property(seed, bytes => {
         const { publicKey } = keyPairFromSeed(bytes)
         const id = nodeIdOf(publicKey)
@@ -38,7 +38,7 @@ describe('a node id', () => {
     expect(nodeIdOf(publicKey).startsWith('12D3Koo')).toBe(true)
   })
 
-  it('rejects malformed and non-Ed25519 node IDs', () => {
+  it('rejects malformed and non-Ed25519 node IDs', async () => {
     const rsa = 'QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N'
     const good = nodeIdOf(generateKeyPair().publicKey)
     for (const text of [
@@ -53,7 +53,7 @@ describe('a node id', () => {
       '1'.repeat(5000),
     ])
       expect(thrown(() => parseNodeId(text))).toEqual(refusal('bad-input', /^not a node id: .*12D3Koo/))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ maxLength: 80 }), text => {
         expect(thrown(() => publicKeyOf(text as NodeId))).toEqual(refusal('bad-input'))
       }),

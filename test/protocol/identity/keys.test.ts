@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   generateKeyPair,
@@ -22,8 +22,8 @@ describe('a key pair', () => {
     )
   })
 
-  it('derives the same key from the same seed and copies the seed buffer', () => {
-    fc.assert(
+  it('derives the same key from the same seed and copies the seed buffer', async () => {
+    await fc.assert(
       fc.property(seed, bytes => {
         const given = Uint8Array.from(bytes)
         const pair = keyPairFromSeed(given)
@@ -47,8 +47,8 @@ describe('a key pair', () => {
 })
 
 describe('a signature', () => {
-  it('fails verification if the message, the signature or the key is changed', () => {
-    fc.assert(
+  it('fails verification if the message, the signature or the key is changed', async () => {
+    await fc.assert(
       fc.property(seed, fc.uint8Array({ maxLength: 200 }), fc.nat(), fc.nat(7), (bytes, message, where, bit) => {
         const pair = keyPairFromSeed(bytes)
         const signature = pair.sign(message)
@@ -63,12 +63,12 @@ describe('a signature', () => {
     )
   })
 
-  it('returns false for a wrong signature length or an invalid key, without throwing', () => {
+  it('returns false for a wrong signature length or an invalid key, without throwing', async () => {
     const pair = generateKeyPair()
     const signature = pair.sign(Uint8Array.of(1))
     for (const bytes of [new Uint8Array(), signature.subarray(0, 63), Buffer.concat([signature, Buffer.of(0)])])
       expect(verifySignature(pair.publicKey, Uint8Array.of(1), bytes)).toBe(false)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 32, maxLength: 32 }), bytes => {
         const key = parsePublicKey(Buffer.from(bytes).toString('hex'))
         expect(verifySignature(key, Uint8Array.of(1), signature)).toBe(false)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { packChain } from '../../../protocol/identity/token.ts'
 import {
@@ -121,12 +121,12 @@ describe('an invite token', () => {
       expect(thrown(() => parseToken(text.slice(0, end), NOW))).toEqual(refusal('bad-input', /damaged/))
   })
 
-  it('changing one character of a token either invalidates it or affects only its bootstrap addresses', () => {
+  it('changing one character of a token either invalidates it or affects only its bootstrap addresses', async () => {
     const home = fleet()
     const text = invite(home)
     const good = parseToken(text, NOW)
     const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_'
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 7, max: text.length - 1 }), fc.constantFrom(...letters), (where, letter) => {
         const changed = text.slice(0, where) + letter + text.slice(where + 1)
         try {
@@ -146,7 +146,7 @@ describe('an invite token', () => {
     )
   })
 
-  it('rejects malformed or random token content as damaged', () => {
+  it('rejects malformed or random token content as damaged', async () => {
     const as = (value: unknown): string => `fleet1.${Buffer.from(encode(value)).toString('base64url')}`
     const home = fleet()
     const packed = packChain([home.first.bytes])
@@ -162,7 +162,7 @@ describe('an invite token', () => {
       [Uint8Array.of(1, 2, 3), home.first.bytes, new Uint8Array(32), []],
     ])
       expect(thrown(() => parseToken(as(value), NOW))).toEqual(refusal('bad-input', /damaged/))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), bytes => {
         const text = `fleet1.${Buffer.from(bytes).toString('base64url')}`
         expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /damaged/))

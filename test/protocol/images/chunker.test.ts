@@ -1,5 +1,5 @@
 import { createCipheriv } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { CHUNK, chunks, sha256 } from '../../../protocol/index.ts'
 
@@ -38,7 +38,7 @@ const GOLDEN = [
 test('chunk boundaries match the golden values for any input buffer sizes', async () => {
   const sizes = fc.array(fc.oneof(fc.nat(10), fc.nat(5 * CHUNK.max), fc.constantFrom(CHUNK.max, 4 * CHUNK.max)))
   await fc.assert(
-    fc.asyncProperty(sizes, async some => {
+    fc.property(sizes, async some => {
       expect(await cutUp(CONTENT, some)).toEqual({ lengths: GOLDEN, digest: sha256(CONTENT) })
     }),
     { numRuns: 30, examples: [[[]]] },

@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyIndexDelta, encodeIndex, encodeIndexDelta, maxIndexDeltaBytes, sha256 } from '../../../protocol/index.ts'
 
 const refsOf = (ids: readonly number[]) => ids.map(id => ({ digest: sha256(Buffer.from(`${id}`)), length: id + 1 }))
 
-test('any chunk index round-trips through a delta, and the delta stays within its size limit', () => {
+test('any chunk index round-trips through a delta, and the delta stays within its size limit', async () => {
   const index = fc.array(fc.nat(12), { maxLength: 30 }).map(refsOf)
-  fc.assert(
+  await fc.assert(
     fc.property(index, index, (next, base) => {
       const delta = encodeIndexDelta(next, base)
       expect(delta.length).toBeLessThanOrEqual(maxIndexDeltaBytes(next.length))

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyPatch, encode, makePatch, namesOf, PIECE, piecesOf, SALT_BYTES } from '../../../protocol/index.ts'
 import { bytesNamed } from '../../support/bytes.ts'
@@ -32,9 +32,9 @@ test('returns no patch for unrelated data', () => {
   expect(makePatch(randomBytes(80_000), salt, like(randomBytes(80_000)).names)).toBeUndefined()
 })
 
-test('a randomly edited chunk round-trips through a patch, and splits into pieces within the size limit', () => {
+test('a randomly edited chunk round-trips through a patch, and splits into pieces within the size limit', async () => {
   const part = fc.tuple(fc.nat(40_000), fc.nat(9_000), fc.boolean())
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { maxLength: 8 }), parts => {
       const old = randomBytes(50_000)
       const chunk = Buffer.concat(

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import {
@@ -47,8 +47,8 @@ const envelope = (signed: Uint8Array, signers: readonly KeyPair[]): Uint8Array =
   encode([signed, signers.map(key => [Uint8Array.from(Buffer.from(key.publicKey, 'hex')), key.sign(signed)])])
 
 describe('a signed statement', () => {
-  it('round-trips the body, signers and timestamp', () => {
-    fc.assert(
+  it('round-trips the body, signers and timestamp', async () => {
+    await fc.assert(
       fc.property(
         fc.string(),
         fc.uint8Array({ maxLength: 500 }),
@@ -118,11 +118,11 @@ describe('a signed statement', () => {
     }
   })
 
-  it('rejects truncated input, trailing bytes and malformed envelopes', () => {
+  it('rejects truncated input, trailing bytes and malformed envelopes', async () => {
     const { bytes } = sign(NOTE, FLEET, NOW, note(), keys(1))
     for (let end = 0; end < bytes.length; end++) refused(NOTE, bytes.subarray(0, end), 'corrupt')
     refused(NOTE, Buffer.concat([bytes, Buffer.of(0xc0)]), 'corrupt')
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), garbage => {
         refused(NOTE, garbage, 'corrupt')
       }),

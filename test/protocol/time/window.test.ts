@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Millis, parseWindow, windowsAt } from '../../../protocol/index.ts'
 
@@ -76,13 +76,13 @@ describe('maintenance windows', () => {
     expect(windowsAt([unknown], at('2026-06-01T00:00:00Z'))).toEqual({ open: false, opens: null })
   })
 
-  test('every maintenance window opens at the predicted time and stays open for its full duration', () => {
+  test('every maintenance window opens at the predicted time and stays open for its full duration', async () => {
     const from = at('2026-01-01T00:00:00Z')
     const zone = fc.constantFrom('UTC', 'Europe/Berlin', 'America/New_York', 'Australia/Lord_Howe', 'Asia/Kolkata')
     const window = fc
       .record({ hour: fc.nat(23), minute: fc.nat(59), zone, duration: fc.integer({ min: 1, max: 20 }) })
       .map(({ hour, minute, duration, zone }) => parseWindow(`${minute} ${hour} * * */${duration}h/${zone}`))
-    fc.assert(
+    await fc.assert(
       fc.property(window, fc.nat(365 * 24 * 60), (asked, minutes) => {
         const now = (from + minutes * 60_000) as Millis
         const state = windowsAt([asked], now)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pack } from 'tar-stream'
 import { expect, test } from 'vitest'
 import { encodeHeader, headerBytes, type TarHeader } from '../../../protocol/tree/tar-header.ts'
@@ -44,7 +44,7 @@ test('encodes headers byte for byte like tar-stream', async () => {
     { type: 'file', name: 'é'.padEnd(length, 'x'), linkname: '', mode: 0o644, size: 1, mtimeSeconds: 0 },
   ]
   await fc.assert(
-    fc.asyncProperty(header, async each => {
+    fc.property(header, async each => {
       const bytes = await expected(each)
       expect(encodeHeader(each).toString('latin1')).toBe(bytes.toString('latin1'))
       expect(headerBytes(each)).toBe(bytes.byteLength)

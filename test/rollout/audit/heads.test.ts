@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { LIMITS, type Millis, sha256 } from '../../../protocol/index.ts'
 import { NO_HEADS, type StoredHead, takeHead } from '../../../rollout/index.ts'
@@ -16,8 +16,8 @@ const growing = (max: number) =>
   fc.uniqueArray(fc.integer({ min: 1, max }), { minLength: 1, maxLength: 200 }).map(seqs => seqs.sort((a, b) => a - b))
 
 describe('stored audit log heads', () => {
-  it('keeps a bounded, sorted list of audit log checkpoints that includes the oldest and the newest', () => {
-    fc.assert(
+  it('keeps a bounded, sorted list of audit log checkpoints that includes the oldest and the newest', async () => {
+    await fc.assert(
       fc.property(growing(100_000), seqs => {
         const { heads, conflicts } = kept(seqs.map(seq => head(seq)))
         const left = heads.map(({ seq }) => seq)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Digest, encodeManifest, FleetError, sha256 } from '../../../protocol/index.ts'
 import { BUNDLE_MAGIC, type BundleParts, bundleOf, readBundle } from '../../../rollout/index.ts'
@@ -69,7 +69,7 @@ test('rejects a truncated bundle, and does so before returning any chunk if the 
   const bytes = written()
   const { before } = bundleOf(PARTS)
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 0, max: bytes.byteLength - 1 }), fc.boolean(), async (length, sizeKnown) => {
+    fc.property(fc.integer({ min: 0, max: bytes.byteLength - 1 }), fc.boolean(), async (length, sizeKnown) => {
       const source = memorySource(bytes.subarray(0, length), sizeKnown)
       const taken: Digest[] = []
       const reading = (async () => {
@@ -86,7 +86,7 @@ test('rejects a truncated bundle, and does so before returning any chunk if the 
 test('a corrupted byte never yields an invalid chunk or an oversized read', async () => {
   const bytes = written()
   await fc.assert(
-    fc.asyncProperty(fc.nat(bytes.byteLength - 1), fc.integer({ min: 1, max: 255 }), async (at, by) => {
+    fc.property(fc.nat(bytes.byteLength - 1), fc.integer({ min: 1, max: 255 }), async (at, by) => {
       const changed = Uint8Array.from(bytes)
       changed[at] = changed[at]! ^ by
       const source = memorySource(changed, false)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Digest, type Millis, millis, sha256 } from '../../../protocol/index.ts'
 import { decideCollection, type StoreState } from '../../../rollout/index.ts'
@@ -44,8 +44,8 @@ const states = fc
   })
 const options = fc.record({ room: fc.nat(300), all: fc.boolean() })
 
-test('never garbage-collects an image in use, a chunk of a kept image or a chunk that a build is using', () => {
-  fc.assert(
+test('never garbage-collects an image in use, a chunk of a kept image or a chunk that a build is using', async () => {
+  await fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
       const [going, gone] = [new Set(images), new Set(chunks)]
@@ -65,8 +65,8 @@ test('never garbage-collects an image in use, a chunk of a kept image or a chunk
   )
 })
 
-test('garbage collection frees the space needed, or as much as possible, and a second run frees nothing', () => {
-  fc.assert(
+test('garbage collection frees the space needed, or as much as possible, and a second run frees nothing', async () => {
+  await fc.assert(
     fc.property(states, options, (state, wanted) => {
       const { images, chunks, bytes } = decideCollection(state, wanted)
       const [going, gone] = [new Set(images), new Set(chunks)]

@@ -1,6 +1,6 @@
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Digest } from '../../../protocol/index.ts'
 import {
@@ -148,7 +148,7 @@ test('unpacks the new image correctly, whatever files the previous image left fo
     .dictionary(fc.constantFrom('a', 'b', 'c'), fc.tuple(fc.constantFrom('', '/x', '/x/y'), content))
     .map((all): Files => Object.fromEntries(Object.entries(all).map(([top, [rest, bytes]]) => [top + rest, bytes])))
   await fc.assert(
-    fc.asyncProperty(tree, tree, fc.constantFrom('link', 'move'), async (before, after, how) => {
+    fc.property(tree, tree, fc.constantFrom('link', 'move'), async (before, after, how) => {
       const directory = await slotOf(await imageWith(before))
       const slot = await slotOf(await imageWith(after), { directory, how, except: [] })
       for (const [name, bytes] of Object.entries(after))

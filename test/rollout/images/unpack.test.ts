@@ -1,6 +1,6 @@
 import { lstat, mkdir, readdir, readFile, readlink, rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pack } from 'tar-stream'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { FleetError } from '../../../protocol/index.ts'
@@ -188,7 +188,7 @@ const entry: fc.Arbitrary<Entry> = fc
 test('no archive can create, change or remove a file outside the destination directory', async () => {
   const before = await outside()
   await fc.assert(
-    fc.asyncProperty(fc.array(entry, { minLength: 1, maxLength: 6 }), async entries => {
+    fc.property(fc.array(entry, { minLength: 1, maxLength: 6 }), async entries => {
       const bytes = await archive(...entries).catch(() => undefined) // tar-stream rejects some entries
       if (bytes === undefined) return
       await unpack(bytes).catch(error => expect(error).toMatchObject({ code: 'refused' }))

@@ -1,11 +1,11 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { sha256 } from '../../../protocol/index.ts'
 import { verifyRun } from '../../../rollout/index.ts'
 
-test('verifies a batch of chunks and returns the position of the first invalid one', () => {
+test('verifies a batch of chunks and returns the position of the first invalid one', async () => {
   const contents = fc.array(fc.uint8Array({ minLength: 2 }), { minLength: 1 })
-  fc.assert(
+  await fc.assert(
     fc.property(contents, fc.nat(), fc.nat(), (chunks, a, b) => {
       const index = chunks.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
       const first = a % chunks.length

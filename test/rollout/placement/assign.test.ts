@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../protocol/index.ts'
 import { assignReplicas, type ReplicaHost } from '../../../rollout/index.ts'
@@ -62,8 +62,8 @@ const anyHosts = fc
   .map(all => all.map((each, at) => ({ ...each, node: `n${at}` as NodeId })))
 const anyCount = fc.integer({ min: 1, max: 6 })
 
-test('assigns as many replicas as possible without needless moves', () => {
-  fc.assert(
+test('assigns as many replicas as possible without needless moves', async () => {
+  await fc.assert(
     fc.property(anyHosts, anyCount, fc.boolean(), (hosts, replicas, pinned) => {
       const current = hosts.filter(({ isAssigned }) => isAssigned).map(({ node }) => node)
       const { assignment } = assign(replicas, current, hosts, pinned)
@@ -81,8 +81,8 @@ test('assigns as many replicas as possible without needless moves', () => {
   )
 })
 
-test("balances a new app's replicas across the zones that have free hosts", () => {
-  fc.assert(
+test("balances a new app's replicas across the zones that have free hosts", async () => {
+  await fc.assert(
     fc.property(anyHosts, anyCount, (some, replicas) => {
       const hosts = some.map(({ node, zone, load }) => host(node, { zone, load }))
       const { assignment } = assign(replicas, [], hosts)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Plan } from '../../../protocol/index.ts'
 import { type Cloud, createCloud } from './surge-world.ts'
@@ -71,8 +71,8 @@ describe('surge replacement', () => {
     expect(cloud.fewest).toBe(HOSTS)
   })
 
-  it('never leaks an instance or terminates one early when daemons crash', () => {
-    fc.assert(
+  it('never leaks an instance or terminates one early when daemons crash', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 2 ** 30 }),
         fc.integer({ min: 1, max: 3 }),

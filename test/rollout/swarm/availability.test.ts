@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Bitfield, createAvailability } from '../../../rollout/swarm/availability.ts'
 
 const CHUNKS = 11
 
-test('incremental chunk counts match a full recount as peers join, leave, gain and lose chunks', () => {
+test('incremental chunk counts match a full recount as peers join, leave, gain and lose chunks', async () => {
   const act = fc.record({
     what: fc.constantFrom('join', 'leave', 'gained', 'lost'),
     /**
@@ -16,7 +16,7 @@ test('incremental chunk counts match a full recount as peers join, leave, gain a
     peer: fc.nat(),
     index: fc.integer({ min: -1, max: CHUNKS }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(act, { maxLength: 60 }), acts => {
       const availability = createAvailability(CHUNKS)
       const peers: Bitfield[] = []

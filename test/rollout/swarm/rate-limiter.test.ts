@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
 import {
@@ -20,8 +20,8 @@ const wants: fc.Arbitrary<BandwidthRequest<number>[]> = fc
   })
   .map(list => list.map((want, id) => ({ ...want, id, metered: false })))
 
-test('never exceeds a rate limit by more than 10% in any second', () => {
-  fc.assert(
+test('never exceeds a rate limit by more than 10% in any second', async () => {
+  await fc.assert(
     fc.property(
       limits,
       fc.array(fc.tuple(fc.integer({ min: 1, max: 400 }), wants), { maxLength: 60 }),
@@ -52,8 +52,8 @@ test('never exceeds a rate limit by more than 10% in any second', () => {
   )
 })
 
-test('transfers with unlimited demand use the whole rate limit and share it evenly', () => {
-  fc.assert(
+test('transfers with unlimited demand use the whole rate limit and share it evenly', async () => {
+  await fc.assert(
     fc.property(rate, fc.integer({ min: 1, max: 6 }), (total, count) => {
       const { allot } = createRateLimiter()
       const got = new Array<number>(count).fill(0)

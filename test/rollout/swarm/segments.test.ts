@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { MAX_RUN_BYTES } from '../../../daemon/images/transfer/wire.ts'
 import { CHUNK, type ChunkRef, type Digest } from '../../../protocol/index.ts'
@@ -7,9 +7,9 @@ import { segmentsOf } from '../../../rollout/swarm/segments.ts'
 
 const chunksOf = (lengths: readonly number[]): ChunkRef[] => lengths.map(length => ({ digest: '' as Digest, length }))
 
-test('groups consecutive chunks into the longest allowed segments, each fitting in one network frame', () => {
+test('groups consecutive chunks into the longest allowed segments, each fitting in one network frame', async () => {
   const lengths = fc.array(fc.integer({ min: CHUNK.min, max: CHUNK.max }), { minLength: 1, maxLength: 50 })
-  fc.assert(
+  await fc.assert(
     fc.property(lengths, fc.integer({ min: 1, max: 300 }), (some, times) => {
       const chunks = chunksOf(Array.from({ length: times }, () => some).flat())
       const { firsts, longest } = segmentsOf(chunks)

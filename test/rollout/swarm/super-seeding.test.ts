@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { createSuperSeeder, createSwarm } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
-test('a seed sends each chunk to only one super-seeding downloader, but serves every ordinary request', () => {
+test('a seed sends each chunk to only one super-seeding downloader, but serves every ordinary request', async () => {
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(asking), askings => {
       const superSeeder = createSuperSeeder(20)
       const downloaders = [superSeeder.join(), superSeeder.join(), superSeeder.join()]

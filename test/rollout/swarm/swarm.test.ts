@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../../protocol/index.ts'
 import { createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
@@ -155,8 +155,8 @@ function run(world: World): Outcome {
 
 const CALM = { lies: 0, away: [LIMIT, LIMIT] } as const
 
-test('all downloads finish despite corrupt chunks and seed outages, and no honest peer is banned', () => {
-  fc.assert(
+test('all downloads finish despite corrupt chunks and seed outages, and no honest peer is banned', async () => {
+  await fc.assert(
     fc.property(
       fc.record({
         downloaders: fc.integer({ min: 1, max: 5 }),

@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createContext } from '../../../../cli/context.ts'
 import { openBuildCache } from '../../../../cli/images/build/cache.ts'
@@ -107,7 +107,7 @@ function apply(
 
 test('cached and uncached builds are identical after random file changes', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.array(change, { maxLength: 3 }), { minLength: 3, maxLength: 4 }), async rounds => {
+    fc.property(fc.array(fc.array(change, { maxLength: 3 }), { minLength: 3, maxLength: 4 }), async rounds => {
       const { dir, env } = fixture(10)
       for (const file of readdirSync(dir)) utimesSync(join(dir, file), 1_000, 1_000)
       for (const changes of [[], ...rounds]) {

@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
 import type { Packet } from 'dns-packet'
 import { decode, encode } from 'dns-packet'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import pino from 'pino'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { answer } from '../../../../daemon/api/dns/answer.ts'
@@ -92,7 +92,7 @@ test("truncates a UDP response to the client's size limit and sets the TC bit", 
   expect(decode(Buffer.from(over('tcp', query())))).toMatchObject({ flag_tc: false, answers: { length: 60 } })
 })
 
-test('never throws or exceeds the UDP size limit on arbitrary packets', () => {
+test('never throws or exceeds the UDP size limit on arbitrary packets', async () => {
   const fleet = [host(1), host(2)]
   const good = encode({ type: 'query', id: 1, questions: [{ name: 'web.service.fleet', type: 'SRV' }] })
   const changed = fc.array(fc.tuple(fc.nat(good.byteLength - 1), fc.nat(255)), { maxLength: 6 }).map(changes => {
@@ -100,7 +100,7 @@ test('never throws or exceeds the UDP size limit on arbitrary packets', () => {
     for (const [at, value] of changes) bytes[at] = value
     return bytes
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 1100 }), changed), packet => {
       const made = respond(packet, 'udp', question => answer(question, fleet, random))
       if (made === undefined) return

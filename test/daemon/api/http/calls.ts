@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { damaged, type Schema, valuesOf } from './json-schema.ts'
 
 /** A generated HTTP request. */

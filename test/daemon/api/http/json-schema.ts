@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /** The subset of JSON Schema 2020-12 that zod generates. */
 export interface Schema {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseOciDigest } from '../../../../daemon/api/oci/digests.ts'
 import { isReference, type OciResource, parseResourcePath } from '../../../../daemon/api/oci/names.ts'
@@ -43,16 +43,16 @@ function pathOf(to: OciResource): string {
   }
 }
 
-test('parses resource paths even when the repository name contains API keywords', () => {
-  fc.assert(
+test('parses resource paths even when the repository name contains API keywords', async () => {
+  await fc.assert(
     fc.property(place, to => {
       expect(parseResourcePath(pathOf(to))).toEqual(to)
     }),
   )
 })
 
-test('prefixes the repository with the upstream registry for mirror requests', () => {
-  fc.assert(
+test('prefixes the repository with the upstream registry for mirror requests', async () => {
+  await fc.assert(
     fc.property(place, fc.constantFrom('docker.io', 'ghcr.io', 'registry.local:5000'), (to, ns) => {
       fc.pre(to.type !== 'base' && to.repository.length < 100)
       expect(parseResourcePath(pathOf(to), ns)).toEqual({
@@ -71,8 +71,8 @@ test('decodes a percent-encoded digest in a path', () => {
   })
 })
 
-test('parsing an arbitrary path never yields an invalid repository name', () => {
-  fc.assert(
+test('parsing an arbitrary path never yields an invalid repository name', async () => {
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.webPath()), text => {
       try {
         const found = parseResourcePath(`/v2/${text}`)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { bodyOf, OciError, toOciError } from '../../../../daemon/api/oci/errors.ts'
 import { lexically, page } from '../../../../daemon/api/oci/pages.ts'
@@ -8,8 +8,8 @@ import { type ErrorCode, EXIT_CODE, FleetError } from '../../../../protocol/inde
 
 const count = fc.nat({ max: 2_000 })
 
-test('parses a Range header and clamps it to the content size', () => {
-  fc.assert(
+test('parses a Range header and clamps it to the content size', async () => {
+  await fc.assert(
     fc.property(count, count, count, (size, start, length) => {
       const content = Array.from({ length: size }, (_, at) => at)
       const bytesOf = (header: string): number[] | 'none' => {
@@ -24,8 +24,8 @@ test('parses a Range header and clamps it to the content size', () => {
   )
 })
 
-test('never returns an out-of-bounds range for an arbitrary Range header', () => {
-  fc.assert(
+test('never returns an out-of-bounds range for an arbitrary Range header', async () => {
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.stringMatching(/^bytes=[0-9,\- ]{0,40}$/)), count, (header, size) => {
       const range = parseRange(header, size)
       if (typeof range === 'string') return
@@ -37,8 +37,8 @@ test('never returns an out-of-bounds range for an arbitrary Range header', () =>
   expect(parseRange(undefined, 5)).toBe('whole')
 })
 
-test('parses the Content-Range of an upload chunk and rejects malformed values', () => {
-  fc.assert(
+test('parses the Content-Range of an upload chunk and rejects malformed values', async () => {
+  await fc.assert(
     fc.property(count, count, (start, length) => {
       expect(parseContentRange(`${start}-${start + length}`)).toEqual({ start, end: start + length })
       if (length > 0) expect(parseContentRange(`${start + length}-${start}`)).toBeUndefined()
@@ -49,9 +49,9 @@ test('parses the Content-Range of an upload chunk and rejects malformed values',
   expect([0, 1, 1_000].map(uploadRange)).toEqual(['0-0', '0-0', '0-999'])
 })
 
-test('pagination returns every tag once, in lexical order', () => {
+test('pagination returns every tag once, in lexical order', async () => {
   const tags = fc.uniqueArray(fc.stringMatching(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,4}$/), { maxLength: 40 })
-  fc.assert(
+  await fc.assert(
     fc.property(tags, fc.integer({ min: 1, max: 9 }), (all, n) => {
       const seen: string[] = []
       for (let last: string | undefined; ;) {
@@ -67,8 +67,8 @@ test('pagination returns every tag once, in lexical order', () => {
   )
 })
 
-test('splits a blob into fetch segments with fixed boundaries and no gaps or overlaps', () => {
-  fc.assert(
+test('splits a blob into fetch segments with fixed boundaries and no gaps or overlaps', async () => {
+  await fc.assert(
     fc.property(count, fc.integer({ min: 1, max: 5_000 }), (from, length) => {
       const blob = { from, to: from + length }
       let at = from

@@ -1,5 +1,5 @@
 import { encode } from '@msgpack/msgpack'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeMap } from '../../../../daemon/api/serf/codec.ts'
 import { createFramer } from '../../../../daemon/api/serf/framer.ts'
@@ -41,8 +41,8 @@ const value = fc.oneof(
 )
 const pieces = fc.array(fc.integer({ min: 0, max: 64 }), { maxLength: 200 })
 
-test('reassembles values in order wherever the stream is split', () => {
-  fc.assert(
+test('reassembles values in order wherever the stream is split', async () => {
+  await fc.assert(
     fc.property(fc.array(value, { maxLength: 8 }), pieces, (values, sizes) => {
       const encoded = values.map(one => encode(one))
       const whole = new Uint8Array(Buffer.concat(encoded))
@@ -51,8 +51,8 @@ test('reassembles values in order wherever the stream is split', () => {
   )
 })
 
-test('the framer and decoder throw only FleetError on arbitrary bytes', () => {
-  fc.assert(
+test('the framer and decoder throw only FleetError on arbitrary bytes', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 600 }), pieces, (bytes, sizes) => {
       try {
         for (const one of cut(bytes, sizes, 512)) {
@@ -67,7 +67,7 @@ test('the framer and decoder throw only FleetError on arbitrary bytes', () => {
   )
 })
 
-test('produces the same frames or error for arbitrary bytes, regardless of how they are split', () => {
+test('produces the same frames or error for arbitrary bytes, regardless of how they are split', async () => {
   const outcome = (bytes: Uint8Array, sizes: readonly number[]): unknown => {
     try {
       return cut(bytes, sizes, 512).map(one => Buffer.from(one).toString('hex'))
@@ -75,7 +75,7 @@ test('produces the same frames or error for arbitrary bytes, regardless of how t
       return (error as FleetError).code
     }
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), pieces, (bytes, sizes) => {
       expect(outcome(bytes, sizes)).toEqual(outcome(bytes, []))
     }),

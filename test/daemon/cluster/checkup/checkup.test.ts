@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { createCheckup } from '../../../../daemon/cluster/checkup/index.ts'
 import { CHECKUP, clockOf, serveCheckup } from '../../../../daemon/cluster/checkup/peer.ts'
@@ -20,8 +20,8 @@ function checkupHandler(
   return serve.mock.calls[0]![1]
 }
 
-test('measures clock offset to within half the round-trip time', () => {
-  fc.assert(
+test('measures clock offset to within half the round-trip time', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: -1_000_000, max: 1_000_000 }),
       fc.nat(5_000),

@@ -1,7 +1,7 @@
 import { appendFile, mkdir, mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createDamageLog } from '../../../../daemon/base/state/damage.ts'
 import { readBatches, sealBatch } from '../../../../daemon/cluster/events/batches.ts'
@@ -193,8 +193,8 @@ test('keeps writing to the current segment if rotation fails', async () => {
 const sealAll = (bodies: readonly Uint8Array[]): Buffer =>
   bodies.reduce<Buffer>((before, body) => Buffer.concat([before, sealBatch(body, before.byteLength)]), Buffer.alloc(0))
 
-test('reads back encoded batches unchanged, and stops at the first corrupt one', () => {
-  fc.assert(
+test('reads back encoded batches unchanged, and stops at the first corrupt one', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 60 }), { minLength: 1, maxLength: 6 }),
       fc.nat(),

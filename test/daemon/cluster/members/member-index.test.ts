@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { createMemberDirectory } from '../../../../daemon/cluster/members/directory.ts'
 import { followMembers, MemberIndex } from '../../../../daemon/cluster/members/member-index.ts'
@@ -103,12 +103,12 @@ const STEPS: readonly ((one: Bench, node: NodeId, seq: number) => unknown)[] = [
   },
 ]
 
-test('the index and counts match the member list after any sequence of events', () => {
+test('the index and counts match the member list after any sequence of events', async () => {
   const steps = fc.array(fc.tuple(fc.constantFrom(...STEPS), fc.integer({ min: 1, max: 3 })), {
     minLength: 30,
     maxLength: 60,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(steps, all => {
       const one = fleetOf(4)
       const { index } = follow(one)

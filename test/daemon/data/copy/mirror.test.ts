@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect, test, vi } from 'vitest'
 import { KnownFiles } from '../../../../daemon/data/copy/known-files.ts'
 import { Mirror } from '../../../../daemon/data/copy/mirror.ts'
@@ -55,8 +55,8 @@ const CHANGES = {
 }
 const change = fc.tuple(fc.constantFrom('write', ...Object.keys(CHANGES)), path, path, offset)
 
-test('after any changes, the next pass makes the copy equal', () => {
-  fc.assert(
+test('after any changes, the next pass makes the copy equal', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.array(change, { maxLength: 12 }), { maxLength: 5 }), rounds => {
       const { from, copy, pass } = copier()
       for (const changes of rounds) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EVENT_TYPES, type HandlerFilter, matches, parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
 
@@ -47,8 +47,8 @@ describe('handler spec parsing', () => {
     .string({ minLength: 1, maxLength: 60 })
     .filter(text => !text.includes('\0') && text.trim() === text && text !== '')
 
-  it('extracts the filters and the script from randomly generated valid specs', () => {
-    fc.assert(
+  it('extracts the filters and the script from randomly generated valid specs', async () => {
+    await fc.assert(
       fc.property(fc.array(filter, { minLength: 1, maxLength: 5 }), script, (filters, command) => {
         const head = filters.map(({ type, name }) => (name === undefined ? type : `${type}:${name}`)).join(',')
         expect(parseHandlerSpec(`${head}=${command}`)).toMatchObject({ filters, script: command })
@@ -56,8 +56,8 @@ describe('handler spec parsing', () => {
     )
   })
 
-  it('throws only bad-input errors on arbitrary text', () => {
-    fc.assert(
+  it('throws only bad-input errors on arbitrary text', async () => {
+    await fc.assert(
       fc.property(fc.string(), text => {
         try {
           expect(parseHandlerSpec(text).filters.length).toBeGreaterThan(0)

@@ -4,7 +4,7 @@ import { connect } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { decode, encode } from 'dns-packet'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { ownClients } from '../../../../daemon/host/resolver/clients.ts'
 import { FleetNames } from '../../../../daemon/host/resolver/fleet-names.ts'
@@ -81,10 +81,10 @@ test('accepts clients from this host and its container bridges, but not from the
   await expect.poll(() => isOwn('10.88.0.2'), SOON).toBe(true)
 })
 
-test('a corrupt DNS query never causes an exception or a REFUSED reply larger than the query', () => {
+test('a corrupt DNS query never causes an exception or a REFUSED reply larger than the query', async () => {
   const good = queryFor('db.service.fleet')
   const changed = fc.tuple(fc.nat(good.length), fc.nat(good.length), fc.nat(255))
-  fc.assert(
+  await fc.assert(
     fc.property(changed, ([length, at, value]) => {
       const packet = Buffer.from(good.map((byte, index) => (index === at ? value : byte)).subarray(0, length))
       const query = parseQuery(packet, 'udp')

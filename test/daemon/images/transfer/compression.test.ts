@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { brotliCompressSync, constants } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { compress, decompress, looksCompressible } from '../../../../daemon/images/transfer/compression.ts'
 import { createCompressionPolicy } from '../../../../daemon/images/transfer/compression-policy.ts'
@@ -30,7 +30,7 @@ const words = fc
 describe('chunk compression', () => {
   test('compresses text to a smaller size and decompresses it unchanged', async () => {
     await fc.assert(
-      fc.asyncProperty(words, async bytes => {
+      fc.property(words, async bytes => {
         expect(looksCompressible(bytes)).toBe(true)
         const packed = (await compress(bytes))!
         expect(packed.byteLength).toBeLessThan(bytes.byteLength)
@@ -64,7 +64,7 @@ describe('chunk compression', () => {
     const length = 5000
     const good = brotli(Buffer.from('chunk '.repeat(1000).slice(0, length)), 18)
     await fc.assert(
-      fc.asyncProperty(fc.nat(good.byteLength - 1), fc.nat(255), fc.nat(good.byteLength), async (at, byte, end) => {
+      fc.property(fc.nat(good.byteLength - 1), fc.nat(255), fc.nat(good.byteLength), async (at, byte, end) => {
         const changed = Uint8Array.from(good).subarray(0, end)
         if (at < end) changed[at] = byte
         const bytes = await decompress(changed, length)
@@ -108,9 +108,9 @@ describe('adaptive compression', () => {
     expect(transfer(perMs(110), perMs(50), 0.35).packedOfLast).toBe(0)
   })
 
-  test('adaptive compression is nearly as fast as the best fixed setting', () => {
+  test('adaptive compression is nearly as fast as the best fixed setting', async () => {
     const rate = fc.double({ min: 0.5, max: 1500, noNaN: true }).map(perMs)
-    fc.assert(
+    await fc.assert(
       fc.property(rate, rate, fc.double({ min: 0.1, max: 0.95, noNaN: true }), (link, packer, share) => {
         const bytes = 1000 * CHUNK_SIZE
         const plain = bytes / link

@@ -1,9 +1,9 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { payloadOf, wireSize } from '../../../../daemon/images/transfer/overhead.ts'
 
-test('payloadOf returns nearly the largest payload that fits in a given number of bytes on the wire', () => {
-  fc.assert(
+test('payloadOf returns nearly the largest payload that fits in a given number of bytes on the wire', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 200, max: 128 * 1024 }), wire => {
       const bytes = payloadOf(wire)
       expect(bytes).toBeGreaterThan(0)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   decodeMessage,
@@ -27,7 +27,7 @@ test('encoding a chunk batch in place is equivalent to the regular encoding', ()
   }
 })
 
-test('a randomly corrupted chunk batch is either rejected or decoded exactly as msgpack decodes it', () => {
+test('a randomly corrupted chunk batch is either rejected or decoded exactly as msgpack decodes it', async () => {
   const made = encodeRunInPlace(
     9,
     Buffer.alloc(RUN_HEAD_BYTES + 3 + runTail(2), 7).subarray(RUN_HEAD_BYTES, RUN_HEAD_BYTES + 3),
@@ -35,7 +35,7 @@ test('a randomly corrupted chunk batch is either rejected or decoded exactly as 
   )
   const changes = fc.array(fc.tuple(fc.nat(made.byteLength - 1), fc.oneof(fc.nat(12), fc.nat(255))), { maxLength: 2 })
   const lengths = fc.oneof(fc.constant(made.byteLength), fc.nat(made.byteLength + 2))
-  fc.assert(
+  await fc.assert(
     fc.property(changes, lengths, (some, length) => {
       const frame = Buffer.concat([made], length)
       for (const [at, byte] of some) frame[at] = byte

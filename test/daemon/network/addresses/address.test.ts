@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { addressOf, endpointOf, isLocalHost } from '../../../../daemon/network/addresses/address.ts'
 import { isOnLink } from '../../../../daemon/network/addresses/interfaces.ts'
@@ -28,9 +28,9 @@ describe('address parsing and classification', () => {
     },
   )
 
-  test('round-trips addresses and throws only FleetError on invalid input', () => {
+  test('round-trips addresses and throws only FleetError on invalid input', async () => {
     const host = fc.oneof(fc.ipV4(), fc.ipV6())
-    fc.assert(
+    await fc.assert(
       fc.property(host, fc.integer({ min: 0, max: 65_535 }), (host, port) => {
         const address = parseAddress(host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`)
         expect(parseAddress(address)).toBe(address)
@@ -38,7 +38,7 @@ describe('address parsing and classification', () => {
         expect(endpointOf(address)).toEqual({ host: host.toLowerCase(), port })
       }),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), text => {
         try {
           parseAddress(text)

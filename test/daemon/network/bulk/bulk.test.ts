@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as later, setImmediate as nextTurn } from 'node:timers/promises'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { decodeOffer, encodeOffer } from '../../../../daemon/network/bulk/offer.ts'
 import { bulkConnect, bulkServer, socketFrames, type TlsEndpoint } from '../../../../daemon/network/bulk/tls.ts'
@@ -209,8 +209,8 @@ describe('TLS-PSK bulk connections', () => {
   })
 })
 
-test('a bulk connection offer round-trips through encoding, and decoding junk throws only FleetError', () => {
-  fc.assert(
+test('a bulk connection offer round-trips through encoding, and decoding junk throws only FleetError', async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ minLength: 16, maxLength: 16 }),
       fc.uint8Array({ minLength: 32, maxLength: 32 }),
@@ -225,7 +225,7 @@ test('a bulk connection offer round-trips through encoding, and decoding junk th
       },
     ),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), junk => {
       try {
         decodeOffer(junk)

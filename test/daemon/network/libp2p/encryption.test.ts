@@ -4,7 +4,7 @@ import { noise } from '@chainsafe/libp2p-noise'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pushable } from 'it-pushable'
 import { afterEach, expect, test } from 'vitest'
 import { directNoise, rawSocketProtector } from '../../../../daemon/network/libp2p/encryption.ts'
@@ -73,7 +73,7 @@ test.each([
 ])('delivers data intact and in order: %s', async (_, ours, theirs) => {
   const pieces = fc.array(fc.integer({ min: 1, max: 200_000 }), { minLength: 1, maxLength: 12 })
   await fc.assert(
-    fc.asyncProperty(pieces, pieces, async (out, back) => {
+    fc.property(pieces, pieces, async (out, back) => {
       const { here, there } = await secured(ours, theirs)
       const text = (lengths: readonly number[]) => lengths.map((length, at) => Buffer.alloc(length, at + 1))
       const send = async function* (list: readonly Buffer[]) {

@@ -1,5 +1,5 @@
 import type { Stream } from '@libp2p/interface'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { expect, test } from 'vitest'
 import { coalescedGrants, guardedYamux, guardOf } from '../../../../daemon/network/libp2p/muxer.ts'
@@ -24,7 +24,7 @@ test('merges yamux window updates until they total at least 128 KiB, and passes 
     fc.record({ stream: fc.integer({ min: 1, max: 3 }), length: fc.integer({ min: 1, max: 90_000 }) }),
   )
   await fc.assert(
-    fc.asyncProperty(grants, async given => {
+    fc.property(grants, async given => {
       const opening = frame(1, 1, 9, 0) // SYN
       const ping = frame(2, 1, 0, 5)
       const data = new Uint8ArrayList(frame(0, 0, 1, 3), Uint8Array.of(1, 2, 3))

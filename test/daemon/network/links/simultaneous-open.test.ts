@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answerOpen } from '../../../../daemon/network/links/simultaneous-open.ts'
 import type { NodeId } from '../../../../protocol/index.ts'
@@ -113,8 +113,8 @@ function run(rule: Rule, choices: readonly number[]): readonly [Side, Side] {
 const schedules = fc.array(fc.nat({ max: 255 }), { maxLength: 60 })
 
 describe('simultaneous-open tie-breaking', () => {
-  test('both sides converge on the same link for any order of events', () => {
-    fc.assert(
+  test('both sides converge on the same link for any order of events', async () => {
+    await fc.assert(
       fc.property(schedules, choices => {
         const [a, b] = run(answerOpen, choices)
         expect(a.current).toBeDefined()
@@ -132,15 +132,15 @@ describe('simultaneous-open tie-breaking', () => {
       (open, current, opening) =>
         (current !== undefined || opening !== undefined) && open.self < open.peer ? 'refuse' : 'accept',
     ],
-  ])('the convergence check fails for a deliberately faulty rule that %s', (_name, rule) => {
-    const result = fc.check(
+  ])('the convergence check fails for a deliberately faulty rule that %s', async (_name, rule) => {
+    const checking = fc.assert(
       fc.property(schedules, choices => {
         const [a, b] = run(rule, choices)
         return a.current !== undefined && a.current === b.current
       }),
       { numRuns: 5_000 },
     )
-    expect(result.failed).toBe(true)
+    await expect(checking).rejects.toThrow('Property failed')
   })
 
   test('accepts a link from a restarted peer even if an old link to it is still open or being opened', () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createFrameMemory } from '../../../../daemon/network/streams/frame-memory.ts'
 import { CHUNK } from '../../../../protocol/index.ts'
@@ -6,8 +6,8 @@ import { CHUNK } from '../../../../protocol/index.ts'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-test('allocates non-overlapping buffers of the requested length', () => {
-  fc.assert(
+test('allocates non-overlapping buffers of the requested length', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.record({ bytes: fc.nat(CHUNK.max + 200), back: fc.nat(7) }), { maxLength: 60 }), wanted => {
       const memory = createFrameMemory()
       const used: { frame: Buffer; mark: number }[] = []

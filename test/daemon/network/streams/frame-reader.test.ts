@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encode } from 'it-length-prefixed'
 import { expect, test } from 'vitest'
 import { createFrameReader } from '../../../../daemon/network/bulk/frame-reader.ts'
@@ -24,8 +24,8 @@ function read(bytes: Buffer, cuts: readonly number[], max = MAX) {
   return { frames, inTheMiddle: reader.inTheMiddle }
 }
 
-test('decodes length-prefixed frames split at any offsets', () => {
-  fc.assert(
+test('decodes length-prefixed frames split at any offsets', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.oneof(fc.nat(300), fc.constantFrom(0, 1, 127, 128, 4_096, 16_384, 70_000, MAX)), { maxLength: 8 }),
       fc.array(fc.nat(), { maxLength: 20 }),

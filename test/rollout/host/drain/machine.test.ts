@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Millis, seededRandom } from '../../../../protocol/index.ts'
 import {
@@ -149,7 +149,7 @@ test('a host releases a permit that has no matching drain, and a drained host sw
   expect(out.disk()!.token).toBe(900)
 })
 
-test('a host always records a drain on disk before starting it, and runs one step at a time', () => {
+test('a host always records a drain on disk before starting it, and runs one step at a time', async () => {
   const inputs = fc.constantFrom<DrainInput>(
     ORDER,
     { type: 'undrain' },
@@ -171,7 +171,7 @@ test('a host always records a drain on disk before starting it, and runs one ste
     release: ['released'],
     'ask-permit': ['granted', 'not-granted'],
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(inputs, { maxLength: 60 }), list => {
       const { give, disk, view, later } = host()
       const open = new Set<string>()

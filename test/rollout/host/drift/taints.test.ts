@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Millis, NodeId } from '../../../../protocol/index.ts'
 import { nextDue, reinstallFor, type Taint, taintsOf, tooOldAt, withTaint } from '../../../../rollout/index.ts'
@@ -12,8 +12,8 @@ const taint: fc.Arbitrary<Taint> = fc.record({
   due: fc.integer({ min: 0, max: 1_000 }).map(at),
 })
 
-test('merges taints with the same cause, keeping the latest details and the first timestamp', () => {
-  fc.assert(
+test('merges taints with the same cause, keeping the latest details and the first timestamp', async () => {
+  await fc.assert(
     fc.property(fc.array(taint, { maxLength: 20 }), given => {
       const taints = given.reduce<Taint[]>(withTaint, [])
       expect(taintsOf(taints)).toEqual([...new Set(given.map(({ why }) => why))].sort())
@@ -25,8 +25,8 @@ test('merges taints with the same cause, keeping the latest details and the firs
   )
 })
 
-test('a hotfix postpones automatic reinstalls, but not those that an operator requested', () => {
-  fc.assert(
+test('a hotfix postpones automatic reinstalls, but not those that an operator requested', async () => {
+  await fc.assert(
     fc.property(fc.array(taint, { maxLength: 6 }), fc.integer({ min: 0, max: 1_000 }).map(at), (given, now) => {
       const taints = given.reduce<Taint[]>(withTaint, [])
       const isDue = (then: Millis): boolean => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Health, Millis } from '../../../../protocol/index.ts'
 import {
@@ -279,8 +279,8 @@ const event = fc.oneof(
   fc.record({ type: fc.constant('crash' as const), away: fc.integer({ min: 1, max: HOUR }) }),
 )
 
-test('enforces the limits on repair attempts across daemon crashes', () => {
-  fc.assert(
+test('enforces the limits on repair attempts across daemon crashes', async () => {
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), fc.integer({ min: 1, max: 20 * MINUTE }), (events, takes) => {
       const given: Given = { rules: { ...RULES, replace: true }, repair: { takes, helps: false } }
       let it = host(given)

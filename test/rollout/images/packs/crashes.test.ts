@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../protocol/index.ts'
 import { HEAD } from '../../../../rollout/images/packs/format.ts'
@@ -151,18 +151,17 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
 
 test('never loses an acknowledged chunk or returns wrong data after I/O errors and crashes', async () => {
   await fc.assert(
-    fc.asyncProperty(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk())),
+    fc.property(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk())),
     { numRuns: caseCount(600) },
   )
 })
 
 test('positive control: the crash simulation detects data loss when fsync does nothing', async () => {
-  const found = await fc.check(
-    fc.asyncProperty(steps, fc.integer(), (script, seed) =>
-      live(script, seededRandom(seed), lossyDisk({ syncs: false })),
-    ),
+  const checking = fc.assert(
+    fc.property(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk({ syncs: false }))),
     { numRuns: caseCount(400), endOnFailure: true },
   )
-  expect(found.failed).toBe(true)
-  expect(String(found.errorInstance)).toMatch(/which was acknowledged, is lost|is not what it was/)
+  await expect(checking).rejects.toMatchObject({
+    cause: { message: expect.stringMatching(/which was acknowledged, is lost|is not what it was/) },
+  })
 })

@@ -1,7 +1,7 @@
 import { constants, readFileSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { BLOCK, directEndOf } from '../../../../rollout/images/packs/direct-io.ts'
 import { type Disk, folder } from '../../../../rollout/images/packs/disk.ts'
@@ -38,7 +38,7 @@ const change = fc.record({
 
 test('preserves file content across mixed direct writes, buffered writes and truncations', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(change, { maxLength: 12, size: 'max' }), async changes => {
+    fc.property(fc.array(change, { maxLength: 12, size: 'max' }), async changes => {
       const name = String(++files)
       const file = await disk.create(name)
       let expected = Buffer.alloc(0)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decode } from '../../../../protocol/index.ts'
 import {
@@ -34,8 +34,8 @@ const events = fc.oneof(
   fc.record({ do: fc.constant('pass'), ms: fc.nat(800) }),
 )
 
-test('a device never starts an older plan or reuses a permit token, and converges once connected', () => {
-  fc.assert(
+test('a device never starts an older plan or reuses a permit token, and converges once connected', async () => {
+  await fc.assert(
     fc.property(fc.array(events, { maxLength: 60, size: 'max' }), steps => {
       const world = deviceAndGroup()
       for (const step of steps) {

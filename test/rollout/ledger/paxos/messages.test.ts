@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { generateKeyPair, LIMITS, openPlan, PHASES, PLAN, sign } from '../../../../protocol/index.ts'
 import {
@@ -159,22 +159,22 @@ const plain = (message: unknown): unknown =>
   )
 
 describe('encoding and decoding', () => {
-  test('round-trips requests', () => {
-    fc.assert(
+  test('round-trips requests', async () => {
+    await fc.assert(
       fc.property(request, message => {
         expect(plain(decodeRequest(encodeRequest(message), opened))).toEqual(plain(message))
       }),
     )
   })
-  test('round-trips replies', () => {
-    fc.assert(
+  test('round-trips replies', async () => {
+    await fc.assert(
       fc.property(reply, message => {
         expect(plain(decodeReply(encodeReply(message)))).toEqual(plain(message))
       }),
     )
   })
-  test('round-trips ledger values', () => {
-    fc.assert(
+  test('round-trips ledger values', async () => {
+    await fc.assert(
       fc.property(value, one => {
         expect(decodeValue(encodeValue(one))).toEqual(one)
       }),
@@ -182,7 +182,7 @@ describe('encoding and decoding', () => {
   })
   test("round-trips a voter's state", async () => {
     await fc.assert(
-      fc.asyncProperty(value, value, ballot, ballot, fc.boolean(), async (first, now, promised, accepted, hasPlan) => {
+      fc.property(value, value, ballot, ballot, fc.boolean(), async (first, now, promised, accepted, hasPlan) => {
         const state: VoterState = { first, promised, accepted, value: now, plan: hasPlan ? p : null }
         const back = await decodeState(encodeState(state), bytes => (Buffer.from(bytes).equals(p.bytes) ? p : null))
         expect(back).toEqual(state)
@@ -194,7 +194,7 @@ describe('encoding and decoding', () => {
 describe('invalid input', () => {
   test('rejects random bytes', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async bytes => {
+      fc.property(fc.uint8Array({ maxLength: 200 }), async bytes => {
         expect(() => decodeRequest(bytes, opened)).toThrow()
         expect(() => decodeReply(bytes)).toThrow()
         await expect(decodeState(bytes, () => null)).rejects.toThrow(/cannot decode the ledger state/)
@@ -202,8 +202,8 @@ describe('invalid input', () => {
     )
   })
 
-  test('a message with a corrupted byte either decodes or throws a known error', () => {
-    fc.assert(
+  test('a message with a corrupted byte either decodes or throws a known error', async () => {
+    await fc.assert(
       fc.property(request, fc.nat(), fc.integer({ min: 1, max: 255 }), (message, at, by) => {
         const bytes = Uint8Array.from(encodeRequest(message))
         bytes[at % bytes.length] = bytes[at % bytes.length]! ^ by

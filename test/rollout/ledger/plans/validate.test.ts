@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { budgetOf, type Plan, type Policy, type Statement } from '../../../../protocol/index.ts'
 import { type LedgerValue, overPolicy, validatePlan } from '../../../../rollout/index.ts'
@@ -74,8 +74,8 @@ test('a percentage budget is relative to the member count or the roster size, wh
   )
 })
 
-test("rejects a plan if and only if maxUnavailable exceeds the policy's budget", () => {
-  fc.assert(
+test("rejects a plan if and only if maxUnavailable exceeds the policy's budget", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (wanted, allowed) => {
       expect(judge(plan({ maxUnavailable: wanted }), fresh, allowed) === 'over-budget').toBe(wanted > allowed)
     }),

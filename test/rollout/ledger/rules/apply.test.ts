@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { NodeId, Plan, Statement } from '../../../../protocol/index.ts'
 import { hasBit, isRefusal, type LedgerAction, type LedgerValue, successor } from '../../../../rollout/index.ts'
@@ -520,8 +520,8 @@ test('pauses a rollout as stalled only after it has made no progress for the ful
   expect(view(applied(begun, stall(patience))).phase).toBe('paused')
 })
 
-test('no sequence of actions decreases the permit or rollout counter, or exceeds the disruption budget', () => {
-  fc.assert(
+test('no sequence of actions decreases the permit or rollout counter, or exceeds the disruption budget', async () => {
+  await fc.assert(
     fc.property(fc.array(anyAction, { maxLength: 80 }), actions => {
       let value = first
       for (const action of actions) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Millis, NO_GATES, type Plan, type Statement } from '../../../../protocol/index.ts'
 import {
@@ -280,7 +280,7 @@ describe('stall detection', () => {
   })
 })
 
-test('staged rollout invariants hold for any action sequence', () => {
+test('staged rollout invariants hold for any action sequence', async () => {
   const zones = { cap: 1, names: ['a', 'b', 'c'], of: [0, 1, 2, 0, 1] }
   const shapes: Statement<Plan>[] = [
     plan({ ...WAVES, zones, maxUnavailable: 2 }),
@@ -305,7 +305,7 @@ test('staged rollout invariants hold for any action sequence', () => {
       arbitrary: fc.record({ do: fc.constantFrom('soaked' as const, 'promote', 'pause', 'resume', 'undo') }),
     },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...shapes), fc.array(step, { maxLength: 60 }), (under, steps) => {
       let now = NOW as number
       let value = attempt(ran, { type: 'start', plan: under, now: NOW }) as LedgerValue

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../../protocol/index.ts'
 import {
@@ -90,8 +90,8 @@ test('does not change the voters unless a majority of them is reachable', () => 
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
-test('adds only stable members to a healthy voter set', () => {
-  fc.assert(
+test('adds only stable members to a healthy voter set', async () => {
+  await fc.assert(
     fc.property(
       fc.shuffledSubarray([1, 3, 5] as const, { minLength: 1, maxLength: 1 }),
       fc.array(fc.record({ steady: fc.boolean(), zone: fc.constantFrom('a', 'b', 'c') }), {
@@ -171,9 +171,9 @@ test('when a voter leaves, the new voter set contains only reachable members tha
   expect(after(one, all(0, 1), [1])).toBeUndefined()
 })
 
-test('a voter change never lowers fault tolerance or triggers a second change', () => {
+test('a voter change never lowers fault tolerance or triggers a second change', async () => {
   const state = fc.record({ here: fc.boolean(), gone: fc.boolean(), ms: fc.nat(6 * DELAY_MS) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(1, 3, 5, 7), fc.array(state, { minLength: 7, maxLength: 7 }), (count, states) => {
       const where = (wanted: (each: (typeof states)[number]) => boolean): number[] =>
         states.flatMap((each, index) => (wanted(each) ? [index] : []))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type CopiesOrder, type Digest, type NodeId, type Statement, sha256 } from '../../../../protocol/index.ts'
 import {
@@ -17,8 +17,8 @@ const places: fc.Arbitrary<ZonedNode[]> = fc.uniqueArray(
 const count = fc.integer({ min: 1, max: 6 })
 const image = sha256(Buffer.from('image'))
 
-test('picks the requested number of members to store an image, regardless of member order', () => {
-  fc.assert(
+test('picks the requested number of members to store an image, regardless of member order', async () => {
+  await fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
       expect(new Set(holders).size).toBe(Math.min(copies, all.length))
@@ -27,8 +27,8 @@ test('picks the requested number of members to store an image, regardless of mem
   )
 })
 
-test('moves at most one replica when a member joins or leaves', () => {
-  fc.assert(
+test('moves at most one replica when a member joins or leaves', async () => {
+  await fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
       for (const gone of all) {
@@ -46,8 +46,8 @@ test('moves at most one replica when a member joins or leaves', () => {
   )
 })
 
-test('spreads replicas evenly across zones', () => {
-  fc.assert(
+test('spreads replicas evenly across zones', async () => {
+  await fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
       const holders = pickReplicaHolders(name, all, copies)
       const perZone = new Map(
@@ -72,9 +72,9 @@ test('distributes the replicas of many images evenly across members', () => {
   expect(Math.max(...load.values())).toBeLessThan(400)
 })
 
-test('does not assign an image to a member whose store is full, unless the member already has the image', () => {
+test('does not assign an image to a member whose store is full, unless the member already has the image', async () => {
   const candidates = fc.array(fc.record({ full: fc.boolean(), has: fc.boolean() }), { minLength: 14, maxLength: 14 })
-  fc.assert(
+  await fc.assert(
     fc.property(places, candidates, count, (all, states, copies) => {
       const members: ReplicaCandidate[] = all.map((place, at) => ({
         ...place,
@@ -89,36 +89,40 @@ test('does not assign an image to a member whose store is full, unless the membe
   )
 })
 
-test('the most recently set replica count for an image wins, in any arrival order', () => {
+test('the most recently set replica count for an image wins, in any arrival order', async () => {
   const order = fc.record({
     image: fc.constantFrom('x', 'y').map(name => sha256(Buffer.from(name))),
     copies: fc.nat(5),
     clock: fc.nat(4),
   })
-  fc.assert(
-    fc.property(fc.array(order, { maxLength: 12 }), fc.infiniteStream(fc.nat()), (all, shuffle) => {
-      const statements = all.map(
-        ({ clock, ...body }, at) =>
-          ({ id: sha256(Buffer.from(String(at))), clock, body }) as unknown as Statement<CopiesOrder>,
-      )
-      const outcome = (list: typeof statements): [Digest, Digest][] => {
-        const orders = createCopyOrders()
-        for (const each of list) orders.take(each)
-        return orders
-          .all()
-          .map(({ body, id }): [Digest, Digest] => [body.image, id])
-          .sort()
-      }
-      const other = statements
-        .map(each => ({ each, by: shuffle.next().value as number }))
-        .sort((a, b) => a.by - b.by)
-        .map(({ each }) => each)
-      expect(outcome([...other, ...statements])).toEqual(outcome(statements))
-      for (const each of statements) {
-        const orders = createCopyOrders()
-        for (const one of statements) orders.take(one)
-        expect(orders.get(each.body.image)!.clock).toBeGreaterThanOrEqual(each.clock)
-      }
-    }),
+  await fc.assert(
+    fc.property(
+      fc.array(order, { maxLength: 12 }),
+      fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
+      (all, shuffle) => {
+        const statements = all.map(
+          ({ clock, ...body }, at) =>
+            ({ id: sha256(Buffer.from(String(at))), clock, body }) as unknown as Statement<CopiesOrder>,
+        )
+        const outcome = (list: typeof statements): [Digest, Digest][] => {
+          const orders = createCopyOrders()
+          for (const each of list) orders.take(each)
+          return orders
+            .all()
+            .map(({ body, id }): [Digest, Digest] => [body.image, id])
+            .sort()
+        }
+        const other = statements
+          .map(each => ({ each, by: shuffle.next().value as number }))
+          .sort((a, b) => a.by - b.by)
+          .map(({ each }) => each)
+        expect(outcome([...other, ...statements])).toEqual(outcome(statements))
+        for (const each of statements) {
+          const orders = createCopyOrders()
+          for (const one of statements) orders.take(one)
+          expect(orders.get(each.body.image)!.clock).toBeGreaterThanOrEqual(each.clock)
+        }
+      },
+    ),
   )
 })

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Digest, millis, type NodeId, type Push, type Statement, sha256 } from '../../../../protocol/index.ts'
 import { createTagRegister, type TagRegister } from '../../../../rollout/index.ts'
@@ -38,8 +38,8 @@ function filled(all: readonly Statement<Push>[], limits = NO_LIMITS): TagRegiste
   return register
 }
 
-test('records the same image tags even if pushes arrive out of order or more than once', () => {
-  fc.assert(
+test('records the same image tags even if pushes arrive out of order or more than once', async () => {
+  await fc.assert(
     fc.property(
       pushes.chain(all =>
         fc.tuple(fc.constant(all), fc.shuffledSubarray(all, { minLength: all.length }), fc.subarray(all)),
@@ -51,8 +51,8 @@ test('records the same image tags even if pushes arrive out of order or more tha
   )
 })
 
-test('keeps the latest push of each image reference, and finds it by reference, ID, repository or image', () => {
-  fc.assert(
+test('keeps the latest push of each image reference, and finds it by reference, ID, repository or image', async () => {
+  await fc.assert(
     fc.property(pushes, all => {
       const register = filled(all)
       const references = new Map<string, Statement<Push>>()
@@ -77,8 +77,8 @@ test('keeps the latest push of each image reference, and finds it by reference, 
   )
 })
 
-test('adding a tag push reports whether it was stored and which pushes were dropped to make room', () => {
-  fc.assert(
+test('adding a tag push reports whether it was stored and which pushes were dropped to make room', async () => {
+  await fc.assert(
     fc.property(pushes, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (all, most, ofNode) => {
       const register = createTagRegister({ pushes: most, ofNode })
       const kept = new Set<Digest>()
@@ -96,8 +96,8 @@ test('adding a tag push reports whether it was stored and which pushes were drop
   )
 })
 
-test('limits the number of image pushes that it records, per node and in total', () => {
-  fc.assert(
+test('limits the number of image pushes that it records, per node and in total', async () => {
+  await fc.assert(
     fc.property(pushes, all => {
       const register = filled(all, { pushes: 4, ofNode: 2 })
       expect(register.all().length).toBeLessThanOrEqual(4)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { addResult, healthOf, UNKNOWN } from '../../../../../daemon/host/drivers/checks/health.ts'
 
@@ -34,9 +34,9 @@ describe('health status', () => {
     expect(healthOf([])).toEqual({ health: 'passing', reason: 'the program is running' })
   })
 
-  it("a check's status changes only when consecutive successes or failures reach their threshold", () => {
+  it("a check's status changes only when consecutive successes or failures reach their threshold", async () => {
     const threshold = fc.integer({ min: 1, max: 5 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.boolean(), { maxLength: 40 }), threshold, threshold, (results, failures, successes) => {
         // Reference model: the verdict comes from whichever threshold, successes or failures, was reached last.
         let verdict = 'waiting'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Check } from '../../../../../daemon/host/drivers/checks/health.ts'
 import { afterProbe, UNPROBED } from '../../../../../daemon/host/drivers/checks/schedule.ts'
@@ -28,12 +28,12 @@ test('probes rapidly at startup until the first success, then at the configured 
   expect(simulate(CHECK, at => at >= 12_000).reached.passing).toBeLessThanOrEqual(13_500)
 })
 
-test('does not count extra startup probes toward the failure threshold', () => {
+test('does not count extra startup probes toward the failure threshold', async () => {
   const settings = fc.record({
     interval: fc.integer({ min: 1, max: 60_000 }),
     failures: fc.integer({ min: 1, max: 5 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(settings, fc.integer({ min: 0, max: 30_000 }), ({ interval, failures }, probeMs) => {
       const { reached } = simulate({ ...CHECK, interval, failures }, () => false, probeMs)
       expect(reached.failing).toBeCloseTo(failures * probeMs + (failures - 1) * interval)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   createSupervisor,
@@ -123,8 +123,8 @@ function world(machine: Supervisor, events: readonly Event[]): string[] {
 }
 
 describe('supervisor state machine', () => {
-  it('keeps a single copy of the program running until stopped, for any event order', () => {
-    fc.assert(
+  it('keeps a single copy of the program running until stopped, for any event order', async () => {
+    await fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(createSupervisor(seededRandom(seed)), events)).toEqual([])
       }),
@@ -132,7 +132,7 @@ describe('supervisor state machine', () => {
     )
   })
 
-  it('the property test catches a supervisor that acts on stale events from before a program restart', () => {
+  it('the property test catches a supervisor that acts on stale events from before a program restart', async () => {
     const gullible = (seed: number): Supervisor => {
       const machine = createSupervisor(seededRandom(seed))
       return {
@@ -140,31 +140,31 @@ describe('supervisor state machine', () => {
         step: (now, input) => machine.step(now, 'run' in input ? { ...input, run: machine.view().run } : input),
       }
     }
-    const found = fc.check(
+    const checking = fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(gullible(seed), events)).toEqual([])
       }),
       { numRuns: 3_000 },
     )
-    expect(found.failed).toBe(true)
+    await expect(checking).rejects.toThrow('Property failed')
   })
 
-  it('the property test catches a supervisor that drops its timers', () => {
+  it('the property test catches a supervisor that drops its timers', async () => {
     const sleepy = (seed: number): Supervisor => {
       const machine = createSupervisor(seededRandom(seed))
       return { view: machine.view, step: (now, input) => machine.step(now, input).filter(e => e.type !== 'wakeAt') }
     }
-    const found = fc.check(
+    const checking = fc.assert(
       fc.property(fc.integer(), fc.array(event, { maxLength: 60 }), (seed, events) => {
         expect(world(sleepy(seed), events)).toEqual([])
       }),
       { numRuns: 3_000 },
     )
-    expect(found.failed).toBe(true)
+    await expect(checking).rejects.toThrow('Property failed')
   })
 
-  it('backs off restarts exponentially from 200 ms to 30 s, with jitter', () => {
-    fc.assert(
+  it('backs off restarts exponentially from 200 ms to 30 s, with jitter', async () => {
+    await fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 1_000 }), (seed, failures) => {
         const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 30))
         const delay = restartDelay(failures, seededRandom(seed))
