@@ -7,6 +7,7 @@ const perPeriod = (periods: string): string => `The newest snapshot of each of t
 export const DATA: Notes = {
   snapshots: {
     text: 'When snapshots are taken, and which are kept. One is also taken before each new release.',
+    shorthand: { kind: 'choice', values: ['true'], aliases: [] },
     keys: {
       every: 'The time between two snapshots, and so the most that a lost host loses.',
       keep: {
@@ -30,6 +31,7 @@ export const DATA: Notes = {
   },
   offsite: {
     text: 'A restic repository that gets a copy of each snapshot. A string sets `repository`.',
+    shorthand: { kind: 'text', pattern: undefined, max: undefined },
     keys: {
       repository:
         "restic's address, such as `s3:https://s3.example.com/shop`. A path, `sftp:` and `rclone:` need `root` in the host's `releaseUsers`.",

@@ -25,7 +25,7 @@ function keyOf(name: string, schema: z.ZodType, note: Note, path: string): Key {
   return {
     name,
     description: note.text,
-    shape,
+    shape: note.shorthand === undefined ? shape : { kind: 'either', options: [note.shorthand, shape] },
     isRequired: !schema.safeParse(undefined).success,
     mayBeEmpty: value !== undefined && ['section', 'map', 'list'].includes(shape.kind),
     default: note.default ?? formatDefault(value, shape),

@@ -12,6 +12,8 @@ export interface Note {
    * read from the schema.
    */
   readonly choices?: readonly string[]
+  /** A short form that is expanded before parsing, and so cannot be read from the schema. */
+  readonly shorthand?: Shape
   /** Set for a numeric key whose value may also be a reference to a variable. */
   readonly isInterpolated?: true
   /**

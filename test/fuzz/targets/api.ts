@@ -78,14 +78,16 @@ function treeOf(value: unknown): Tree {
 
 /** The number of valid and invalid requests generated from the OpenAPI description. */
 const SAMPLES = 200
-function sampled(): Uint8Array[] {
+async function sampled(): Promise<Uint8Array[]> {
   const calls = callsOf(openapi('0') as unknown as Description, ['GET /metrics'], (_, body) => body)
-  return fc.sample(calls, { numRuns: SAMPLES, seed: 1 }).flatMap(({ name, path, body }) => {
+  return (await fc.sample(calls, { numRuns: SAMPLES, seed: 1 })).flatMap(({ name, path, body }) => {
     const route = name.replaceAll(/\{(\w+)\}/g, ':$1')
     const search = path.includes('?') ? decodeURIComponent(path.slice(path.indexOf('?') + 1)) : ''
     return NAMES.includes(route) ? [print([route, 'shop:1', treeOf(JSON.parse(body ?? 'null')), search])] : []
   })
 }
+
+const SAMPLED = await sampled()
 
 function ask({ method, path, body }: Call, socketPath: string): Promise<{ status: number; text: string }> {
   return new Promise((resolve, reject) => {
@@ -145,7 +147,7 @@ export const api: Target = {
   seeds: () => [
     ...HOSTILE.filter(({ byteLength }) => byteLength < 64 * 1024),
     ...NAMES.flatMap(name => BODIES.map(body => print([name, 'shop:1', body]))),
-    ...sampled(),
+    ...SAMPLED,
     ...STATEMENTS.map(({ bytes }) => print(['POST /v1/policy', '', new Map([['statement', bytes]])])),
     Uint8Array.from(Buffer.from('{"set":{"__proto__":"x"},"delete":["constructor"]}')),
     Uint8Array.from(Buffer.from('{"set":{},"delete":{"length":{"toString":1}}}')),

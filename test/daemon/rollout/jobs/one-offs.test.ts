@@ -30,7 +30,7 @@ async function host() {
     {
       network: { self, acceptChannels: vi.fn() },
       layers: { drivers: new Map([['shop', driver]]) },
-      consents: { current: () => null },
+      consents: { demand: () => undefined },
       manifestOf: () => ({ name: 'shop', release: { layer: 'shop', run: {}, secrets: {} } }),
       isolation: { assertMayEnter: vi.fn() },
       redact: String,
