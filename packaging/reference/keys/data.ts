@@ -7,7 +7,7 @@ const perPeriod = (periods: string): string => `The newest snapshot of each of t
 export const DATA: Notes = {
   snapshots: {
     text: 'When snapshots are taken, and which are kept. One is also taken before each new release.',
-    shorthand: { kind: 'choice', values: ['true'], aliases: [] },
+    shorthand: { kind: 'constant', value: true },
     keys: {
       every: 'The time between two snapshots, and so the most that a lost host loses.',
       keep: {

@@ -45,7 +45,7 @@ export type Shape =
   | ({ readonly kind: 'number'; readonly isInteger: boolean; readonly isInterpolated: boolean } & Bounds)
   | { readonly kind: 'boolean' }
   | { readonly kind: 'duration'; readonly range: string | undefined; readonly words: readonly string[] }
-  | { readonly kind: 'constant'; readonly value: string }
+  | { readonly kind: 'constant'; readonly value: string | true }
   | { readonly kind: 'choice'; readonly values: readonly string[]; readonly aliases: readonly string[] }
   | ({ readonly kind: 'list'; readonly item: Shape } & Bounds)
   | { readonly kind: 'map'; readonly namePattern: string | undefined; readonly value: Shape }

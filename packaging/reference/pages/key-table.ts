@@ -51,7 +51,7 @@ function typeOf(shape: Shape): string {
     case 'duration':
       return `duration${shape.range ? ` (${shape.range})` : ''}${shape.words.includes('never') ? ' or `never`' : ''}`
     case 'constant':
-      return code(shape.value)
+      return code(String(shape.value))
     case 'choice':
       return shape.values.map(code).join(', ')
     case 'list':
