@@ -243,7 +243,6 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     outExtension: { '.js': '.cjs' },
     format: 'cjs',
   })
-  copyFileSync('node_modules/@bokuweb/zstd-wasm/dist/common/zstd.wasm', join(dirname(outfile), 'zstd.wasm'))
   await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
 }
 
@@ -377,8 +376,7 @@ export async function bundleJob(source, outfile, version = undefined) {
     stdin: { contents, resolveDir: '.' },
     outfile,
     format: 'esm',
-    // The zstd library reads its WebAssembly from its own folder, which is now that of the bundle.
-    banner: { js: `${FROM_COMMONJS}const __dirname=import.meta.dirname;` },
+    banner: { js: FROM_COMMONJS },
     // The debug library does without it, and would otherwise get a development dependency's copy.
     external: ['supports-color'],
     plugins: [onlyEnglish(), requiredBuiltins()],

@@ -28,8 +28,8 @@ export async function bundleScript(source: string): Promise<string> {
     bundle: true,
     platform: 'node',
     format: 'esm',
-    // These load native modules or WebAssembly from their own folders.
-    external: ['classic-level', 'msgpackr-extract', '@bokuweb/zstd-wasm'],
+    // These load native modules from their own folders.
+    external: ['classic-level', 'msgpackr-extract'],
     banner: {
       js: "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);",
     },

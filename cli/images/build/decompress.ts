@@ -1,19 +1,13 @@
-import { closeSync, createReadStream, openSync, readSync } from 'node:fs'
+import { createReadStream } from 'node:fs'
 import { pipeline, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { setImmediate } from 'node:timers/promises'
-import { createGunzip } from 'node:zlib'
+import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { FleetError } from '../../../protocol/errors.ts'
 import { zstdFramesOf } from './zstd-frames.ts'
 
 export type ArchiveCompression = 'gzip' | 'zstd' | 'xz' | 'bzip2'
 
 const PIECE_BYTES = 64 * 1024
-/**
- * The maximum number of empty outputs from the zstd decoder for one piece of input. More means that the decoder is
- * stuck, because each frame takes at least 8 bytes and yields at most one empty output.
- */
-const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
 const MAX_ZSTD_WINDOW_BYTES = 128 * 1024 * 1024
 const MAX_COMPLAINT_LENGTH = 8 * 1024
 
@@ -118,39 +112,10 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
   if (needsDictionary)
     throw new UnsupportedCompression('zstd and a dictionary, which is not supported; compress it without one')
   if (windowBytes > MAX_ZSTD_WINDOW_BYTES) return yield* decodeWithProgram('zstd', path, 'a window over 128 MiB')
-  const { ZSTDDecoder } = await import('zstddec/stream')
-  const decoder = new ZSTDDecoder()
-  await decoder.init()
-  let emptyResults = 0
-  function* input(): Generator<Uint8Array> {
-    for (const piece of readPieces(path, length)) {
-      emptyResults = 0
-      yield piece
-    }
-  }
+  const decoder = createZstdDecompress({ chunkSize: PIECE_BYTES })
   try {
-    for (const piece of decoder.decodeStreaming(input())) {
-      // Yield to the event loop: the decoder is synchronous, and would delay Ctrl-C until the file is decoded.
-      if (piece.byteLength > 0) yield await setImmediate(piece)
-      // Detect a stuck decoder. On a decoding error, the library retries the same input forever instead of throwing.
-      else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the zstd decoder stopped producing output')
-    }
+    yield* pipeline(createReadStream(path, { end: length - 1 }), decoder, () => undefined)
   } catch (cause) {
     throw new Error('zstd cannot decode the data', { cause })
-  }
-}
-
-/**
- * Reads the first `bytes` of a file synchronously, as the zstd decoder requires. Reuses one buffer, as the decoder
- * copies each piece.
- */
-function* readPieces(path: string, bytes: number): Generator<Uint8Array> {
-  const file = openSync(path, 'r')
-  try {
-    const piece = Buffer.allocUnsafe(PIECE_BYTES)
-    for (let at = 0; at < bytes; at += PIECE_BYTES)
-      yield piece.subarray(0, readSync(file, piece, 0, Math.min(PIECE_BYTES, bytes - at), at))
-  } finally {
-    closeSync(file)
   }
 }

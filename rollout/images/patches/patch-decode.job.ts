@@ -1,5 +1,5 @@
 import { SHARED } from './layout.ts'
-import { loadZstd } from './zstd.ts'
+import * as zstd from './zstd.ts'
 
 /** A zstd frame to decompress. The source chunks that form its dictionary are already in the shared memory. */
 export interface DecodeTask {
@@ -17,7 +17,6 @@ export type DecodeCalls = {
 
 /** Decompresses the windows of a patch, one at a time. */
 export async function run(shared: SharedArrayBuffer, daemon: DecodeCalls, signal: AbortSignal): Promise<void> {
-  const zstd = await loadZstd()
   const memory = new Uint8Array(shared)
   for (let task = await daemon.next(); task !== undefined; task = await daemon.next()) {
     signal.throwIfAborted()

@@ -1,7 +1,7 @@
 import { MAX_WINDOW_CHUNKS, SHARED, WINDOW_BYTES } from './layout.ts'
 import { createSimilarityIndex } from './similarity.ts'
 import type { PatchWindow } from './window.ts'
-import { loadZstd } from './zstd.ts'
+import * as zstd from './zstd.ts'
 
 /**
  * The lowest zstd level whose hash table can index the whole dictionary. Level 7 is hardly faster, and its output is
@@ -33,7 +33,6 @@ export type EncodeCalls = {
 /** Compresses the chunks to send in batches (windows), using the most similar chunks as each batch's dictionary. */
 export async function run(input: EncodeInput, daemon: EncodeCalls, signal: AbortSignal): Promise<void> {
   const { lengths } = input
-  const zstd = await loadZstd()
   const memory = new Uint8Array(input.shared)
   const sizeOf = (positions: readonly number[]): number => positions.reduce((sum, at) => sum + lengths[at]!, 0)
   const similar = createSimilarityIndex(sizeOf(input.candidates) + sizeOf(input.targets))

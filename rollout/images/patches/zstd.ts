@@ -1,35 +1,23 @@
-import { compressUsingDict, createCCtx, createDCtx, decompressUsingDict, init } from '@bokuweb/zstd-wasm'
+// Zstandard (RFC 8878) with a raw-content dictionary. The calls block, so they belong in worker threads.
+import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 
-/**
- * Zstandard (RFC 8878) with a raw-content dictionary, in WebAssembly because Node.js 20 has no zstd. Only worker
- * threads may load the module, because its memory is not freed until the thread ends.
- */
-export interface Zstd {
-  compress(content: Uint8Array, dictionary: Uint8Array, level: number): Uint8Array
-  /** Decompresses a frame. Returns undefined unless it is valid and holds exactly `length` bytes. */
-  decompress(frame: Uint8Array, dictionary: Uint8Array, length: number): Uint8Array | undefined
-}
-
-let loading: Promise<Zstd> | undefined
-
-export function loadZstd(): Promise<Zstd> {
-  loading ??= init().then((): Zstd => {
-    const [compressor, decompressor] = [createCCtx(), createDCtx()]
-    return {
-      compress: (content, dictionary, level) => compressUsingDict(compressor, content, dictionary, level),
-      decompress(frame, dictionary, length) {
-        // Check the declared size first, because the library allocates whatever the frame declares.
-        if (declaredLength(frame) !== length) return undefined
-        try {
-          const content = decompressUsingDict(decompressor, frame, dictionary)
-          return content.byteLength === length ? content : undefined
-        } catch {
-          return undefined
-        }
-      },
-    }
+export const compress = (content: Uint8Array, dictionary: Uint8Array, level: number): Uint8Array =>
+  zstdCompressSync(content, {
+    dictionary,
+    pledgedSrcSize: content.byteLength,
+    params: { [constants.ZSTD_c_compressionLevel]: level },
   })
-  return loading
+
+/** Decompresses a frame. Returns undefined unless it is valid and holds exactly `length` bytes. */
+export function decompress(frame: Uint8Array, dictionary: Uint8Array, length: number): Uint8Array | undefined {
+  // Check the declared size first, because the library allocates a window of that size.
+  if (declaredLength(frame) !== length) return undefined
+  try {
+    const content = zstdDecompressSync(frame, { dictionary, maxOutputLength: Math.max(1, length) })
+    return content.byteLength === length ? content : undefined
+  } catch {
+    return undefined
+  }
 }
 
 const FRAME_MAGIC = 0xfd2f_b528

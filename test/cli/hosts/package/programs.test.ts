@@ -48,6 +48,6 @@ test('the SBOM lists the included Node in place of an earlier one, and a damaged
   writeFileSync(join(installed, 'sbom.cdx.json'), JSON.stringify({ components }))
   const sbom = JSON.parse(String(contentOf(programsOf(recipeOf('26.1.0', installed)), 'sbom.cdx.json')))
   expect(sbom.components).toMatchObject([{ name: 'zod' }, { name: 'node', version: '26.1.0' }])
-  rmSync(join(installed, 'zstd.wasm'))
-  expect(() => programsOf(recipeOf('26.1.0', installed))).toThrow(/zstd\.wasm.*install fleetctl again/)
+  rmSync(join(installed, 'fleetd-copy.js'))
+  expect(() => programsOf(recipeOf('26.1.0', installed))).toThrow(/fleetd-copy\.js.*install fleetctl again/)
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type ChunkRef, type Digest, encode, sha256 } from '../../../../protocol/index.ts'
 import { WINDOW_BYTES } from '../../../../rollout/images/patches/layout.ts'
-import { loadZstd } from '../../../../rollout/images/patches/zstd.ts'
+import * as zstd from '../../../../rollout/images/patches/zstd.ts'
 import { applyImagePatch, decodeWindow, encodeWindow, makePatch, type PatchWindow } from '../../../../rollout/index.ts'
 import { noise } from '../support.ts'
 import { edited, text } from './support.ts'
@@ -90,7 +90,6 @@ test('rejects an invalid block of a patch and stores none of its chunks', async 
   const before = noise(128 * KIB, 8)
   const { windows, apply, receiver } = await patchOf(before, edited(before))
   const good = windows[0]!
-  const zstd = await loadZstd()
   const frameOf = (size: number) => zstd.compress(new Uint8Array(size), new Uint8Array(1), 1)
   const cases: [Partial<PatchWindow>, RegExp][] = [
     [{ frame: frameOf(before.length) }, /does not match its digest/],
