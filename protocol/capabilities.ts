@@ -22,6 +22,7 @@ export const FEATURES = [
   'domains',
   STACKS_FEATURE,
   'snapshots',
+  'moves',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -72,6 +73,7 @@ const FEATURE_FOR = {
   servesDomains: 'domains',
   deploysStacks: STACKS_FEATURE,
   holdsSnapshots: 'snapshots',
+  movesData: 'moves',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

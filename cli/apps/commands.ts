@@ -128,6 +128,22 @@ export const APPS: readonly Spec[] = [
     load: async () => forApp(withEnv((await load()).scale)),
   },
   {
+    usage: 'move <app>',
+    summary: 'Move an app and its data to another host',
+    flags: [
+      { flags: '--to <node>', help: 'the host that takes over', required: true },
+      { flags: '--from <node>', help: 'the host to leave, if the app runs on several' },
+      GROUP,
+      ENV,
+      { flags: '--dry-run', help: 'show what would change, and change nothing' },
+      ...ROLLOUT_FLAGS,
+      ...ROLLOUT,
+    ],
+    example: `fleetctl move shop-db --to db2
+    copies the data while the app runs, stops it, copies the rest, and starts it on db2`,
+    load: async () => forApp(withEnv((await load()).move)),
+  },
+  {
     usage: 'restart <app>',
     summary: 'Restart an app host by host, within its max-unavailable limit',
     flags: [

@@ -158,17 +158,33 @@ export async function join(context: Context, targets: readonly string[]): Promis
 /** How often to check whether the daemon has exited, and the longest that its shutdown can take. */
 const EXIT_POLL_MS = 100
 const MAX_SHUTDOWN_MS = 185_000
+const PROGRESS_EVERY_MS = 10_000
 
 type LeaveResult = Result<'POST /v1/leave'>
 
 const isUnfinished = ({ moving, handingOff }: LeaveResult): boolean => moving !== undefined || handingOff === true
 
+/** Throws if a move fails, and the host then stays. */
+async function untilDataHasMoved({ client, json, say }: Context): Promise<LeaveResult> {
+  for (let said = '', saidAt = 0; ;) {
+    const result = await client.call('POST /v1/leave')
+    if (result.progress === undefined) return result
+    const line = plain(`moving ${result.moving?.join(', ')}: ${result.progress}`)
+    const isNews =
+      line.split('(')[0] !== said.split('(')[0] || (line !== said && Date.now() - saidAt > PROGRESS_EVERY_MS)
+    if (json || !isNews || result.progress === 'waiting') continue
+    say(line)
+    ;[said, saidAt] = [line, Date.now()]
+  }
+}
+
 /**
  * Asks the daemon to leave, and repeats the request until the daemon has the outcome, since it answers each one within
  * seconds. Returns the last answer if the daemon stops first.
  */
-async function requestLeave({ client, signal, hint }: Context): Promise<LeaveResult> {
-  let result = await client.call('POST /v1/leave')
+async function requestLeave(context: Context): Promise<LeaveResult> {
+  const { client, signal, hint } = context
+  let result = await untilDataHasMoved(context)
   if (result.moving !== undefined)
     hint(`waiting up to a minute for other hosts to take over ${result.moving.join(', ')}`)
   try {
@@ -188,6 +204,10 @@ export async function leave(context: Context): Promise<number> {
   context.show({ left: true, ...votes }, () =>
     ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
   )
+  if (votes.keptData !== undefined && votes.lastMember !== true)
+    printWarnings(context, [
+      plain(`no other host can take ${votes.keptData.join(', ')}; keep this host's disk, which has the data`),
+    ])
   const code = isUnfinished(votes) || (votes.keptVotes !== undefined && votes.lastMember !== true) ? 1 : 0
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return code
   context.hint('waiting for the daemon and its programs to exit')

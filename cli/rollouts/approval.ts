@@ -23,8 +23,8 @@ import { follow, type Report, reportOr } from './follow.ts'
 const RESUBMIT_FOR_MS = 30_000
 const RESUBMIT_PAUSE_MS = 3_000
 
-/** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy, restores and placement. */
-function effectsOf({ layer, version, purpose, placement, preDeploy, restores = [] }: Plan): string[] {
+/** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy, data and placement. */
+function effectsOf({ layer, version, purpose, placement, preDeploy, restores = [], moves = [] }: Plan): string[] {
   if (isUndeployment(version))
     return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
   if (purpose === 'restart') return [`restarts ${layer}`]
@@ -33,6 +33,7 @@ function effectsOf({ layer, version, purpose, placement, preDeploy, restores = [
     ...restores.map(
       ({ app, node, snapshot }) => `replaces the data of ${app} on node ${node} with snapshot ${snapshot.slice(0, 8)}`,
     ),
+    ...moves.map(({ from, to }) => `moves ${layer} with its data from node ${from} to node ${to}`),
     ...(placement === undefined ? [] : [`placement: ${describePlacement(placement)}; other hosts stop the app`]),
   ]
 }

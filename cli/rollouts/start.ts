@@ -97,7 +97,7 @@ export function warnOfDelays(context: Context, { plan, draft, adjusted }: Drafte
 /** The plan settings that the calling command sets itself, as opposed to the user's flags. */
 export interface PlanScope
   extends Pick<Plan, 'purpose' | 'onFailure' | 'placement' | 'defaultFailover' | 'restores'>,
-    Pick<PlacementRequest, 'assignment'>,
+    Pick<PlacementRequest, 'assignment' | 'moveData'>,
     Pick<PlanContext, 'appSize'> {
   /** Restricts the plan to these hosts. */
   readonly hosts?: readonly NodeId[] | undefined
@@ -144,7 +144,7 @@ export async function draftPlan(
 export async function readDraft({ client }: Context, options: DraftRequest, scope: PlanScope): Promise<DraftFacts> {
   const { layer, image, group, coordination, allowDataLoss } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
-  const placed = placementQuery({ placement: scope.placement, assignment: scope.assignment, allowDataLoss })
+  const placed = placementQuery({ ...scope, allowDataLoss })
   const query = { layer, image, select, coordination, supersedes: scope.supersedes?.toString(), ...placed }
   const [draft, { members }] = await Promise.all([
     client.call('GET /v1/rollouts/:group/draft', { params: { group }, query }),

@@ -35,8 +35,8 @@ export interface Submission {
 
 export function signPlan({ authority, key }: Signer, plan: Plan, now = Date.now() as Millis): Statement<Plan> {
   // Mark these fields as critical, so that a daemon that does not know them rejects the plan. Ignoring them would run
-  // the app on every host, or skip the pre-deploy migration or a restore.
-  const critical = (['placement', 'assignment', 'preDeploy', 'restores'] as const).filter(
+  // the app on every host, or skip the pre-deploy migration, a restore or a move.
+  const critical = (['placement', 'assignment', 'preDeploy', 'restores', 'moves'] as const).filter(
     field => plan[field] !== undefined,
   )
   const body = critical.length === 0 ? plan : markCritical(plan, ...critical)

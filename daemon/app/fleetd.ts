@@ -70,9 +70,20 @@ export async function startFleetd(
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host }, imageServices)
   live.onTagsChanged(rolloutServices.rollouts.tagsChanged)
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
+  let moved: Promise<string[]> | undefined
+  const moveData: NodeDeps['moveData'] = () =>
+    (moved ??= host.evacuation.moveData().catch(error => {
+      moved = undefined
+      throw error
+    }))
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
   const prepareToLeave: NodeDeps['prepareToLeave'] = () =>
-    (prepared ??= host.evacuation.beforeLeave().then(host.giveUpPermit).then(ledger.voters.leave))
+    (prepared ??= moveData()
+      // A signal or a Serf client has asked for the leave, and cannot be refused.
+      .catch(err => log.error({ err }, 'leaving the fleet with data that has not moved'))
+      .then(host.evacuation.beforeLeave)
+      .then(host.giveUpPermit)
+      .then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {
     config,
     version,
@@ -84,6 +95,8 @@ export async function startFleetd(
     startedAt: now(),
     labels: node.labels,
     prepareToLeave,
+    moveData,
+    dataProgress: host.evacuation.dataProgress,
     movingApps: host.evacuation.pending,
     api: () => servers?.api() ?? [],
     apiFingerprint: () => servers?.apiFingerprint(),

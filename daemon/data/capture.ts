@@ -43,6 +43,17 @@ export async function dropStaging(set: Pick<DataSet, 'work'>): Promise<void> {
   await erase(stagingOf(set))
 }
 
+/** Makes passes for as long as each leaves much less for the next. */
+export async function copyWhileRunning(copier: Copier, { report }: Operation): Promise<void> {
+  for (let passes = 0, before = Number.POSITIVE_INFINITY; passes < LIVE_PASSES; passes++) {
+    const step = passes === 0 ? 'copying the data' : 'copying what has changed'
+    report({ step })
+    const { changedBytes } = await copier.pass({ stillSince: null }, bytes => report({ step, bytes }))
+    if (changedBytes < FEW_BYTES || changedBytes > before / 2) break
+    before = changedBytes
+  }
+}
+
 /** Gives `work` a copying process that has copied the data while the apps ran. */
 export async function withLiveCopy<T>(
   context: DataContext,
@@ -57,13 +68,7 @@ export async function withLiveCopy<T>(
   const job = { type: 'mirror', roots, to, memory: join(set.work, 'known'), notes: join(staging, NOTES) } as const
   try {
     return await withCopier(context, job, signal, async copier => {
-      for (let passes = 0, before = Number.POSITIVE_INFINITY; passes < LIVE_PASSES; passes++) {
-        const step = passes === 0 ? 'copying the data' : 'copying what has changed'
-        report({ step })
-        const { changedBytes } = await copier.pass({ stillSince: null }, bytes => report({ step, bytes }))
-        if (changedBytes < FEW_BYTES || changedBytes > before / 2) break
-        before = changedBytes
-      }
+      await copyWhileRunning(copier, { signal, report })
       return work(copier)
     })
   } catch (error) {

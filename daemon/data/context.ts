@@ -1,5 +1,5 @@
-import type { Digest, Manifest, NodeId, Plan, Statement } from '../../protocol/index.ts'
-import type { Amount } from '../../rollout/index.ts'
+import type { Digest, Manifest, NodeId, Plan, Statement, Use } from '../../protocol/index.ts'
+import type { ActionOf, Amount, AppState } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Driver, ProgramHost } from '../host/drivers/index.ts'
 import type { Secrets } from '../host/secrets/index.ts'
@@ -18,6 +18,38 @@ export interface DataLedger {
   target(app: string, signal: AbortSignal): Promise<Manifest | undefined>
 }
 
+export type Move = Pick<ActionOf<'move'>, 'id' | 'apps' | 'from' | 'to'>
+
+export interface PlannedMove {
+  readonly plan: Statement<Plan>
+  readonly to: NodeId
+}
+
+/** The moves in the group's ledger. What it returns may be outdated, unless it follows a `read`. */
+export interface MoveLedger {
+  isKnown(): boolean
+  subscribe(listener: () => void): void
+  app(name: string): AppState
+  /** Asks the voters. Throws `no-quorum`. */
+  read(signal: AbortSignal): Promise<void>
+  /** Throws `conflict` if the step is refused, and `no-quorum` if its outcome is unknown. */
+  propose(step: Omit<ActionOf<'move'>, 'type' | 'now'>, signal: AbortSignal): Promise<void>
+  /** Has one entry for each app. */
+  underWay(): Move[]
+  /** The moves that plans ask of this host now. */
+  planned(): PlannedMove[]
+  planOf(move: Move): Statement<Plan> | undefined
+  /** Throws `unauthorized` unless the plan's signers may use the data of all these apps. */
+  assertMayMove(plan: Statement<Plan>, uses: readonly Use[]): void
+  /** Leaves out the placement of a plan that is under way. */
+  isPlacedNow(app: string, node: NodeId): Promise<boolean>
+  /** Whether this host matches the app's placement. */
+  matches(app: string): Promise<boolean>
+  destinationFor(apps: readonly string[], excluded: readonly NodeId[]): Promise<NodeId | undefined>
+  /** Whether a release may keep data in a path of the host. */
+  writesToHost(manifest: Manifest | undefined): boolean
+}
+
 export interface DataLimits {
   readonly minFree: Amount
   /** In bytes a second. */
@@ -32,10 +64,11 @@ export interface DataContext {
   readonly network: Network
   readonly hostName: string
   readonly drivers: ReadonlyMap<string, Driver>
-  readonly host: Pick<ProgramHost, 'dataDirectory' | 'manifestOf' | 'releaseUsers'>
+  readonly host: Pick<ProgramHost, 'dataDirectory' | 'manifestOf' | 'releaseUsers' | 'dataOwners'>
   readonly secrets: Pick<Secrets, 'resolve' | 'stored' | 'mayHold' | 'redact'>
   readonly throttles: Throttles
   readonly ledger: DataLedger
+  readonly moves: MoveLedger
   /** Aborts when the daemon stops. */
   readonly signal: AbortSignal
   limits(): DataLimits

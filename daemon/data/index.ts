@@ -1,8 +1,9 @@
-// The data of this host's apps: snapshots with restic, their copies on other hosts and offsite, restores, and tars.
+// The data of this host's apps: snapshots with restic, their copies on other hosts and offsite, restores, tars and moves.
 // It stops and pauses apps only through their drivers, never follows a link in their data, and never fills the disk.
 import { setMaxListeners } from 'node:events'
 import {
   type DataOrder,
+  type DataProgress,
   FleetError,
   type PublicKey,
   type Result,
@@ -13,6 +14,8 @@ import {
 import type { Workload } from '../host/drivers/index.ts'
 import type { DataContext } from './context.ts'
 import { listData, type Verification, verifyData } from './listing.ts'
+import type { Departures } from './moves/departures.ts'
+import { Moves } from './moves/index.ts'
 import { assertMayReach } from './offsite.ts'
 import { type DataClient, OrderRun } from './orders.ts'
 import { createParts } from './parts.ts'
@@ -22,12 +25,22 @@ import { Holder } from './repositories/holder.ts'
 import { assertRestic } from './restic.ts'
 import { Upkeep } from './upkeep.ts'
 
-export type { DataLedger } from './context.ts'
+export type { DataLedger, MoveLedger } from './context.ts'
 export type { DataClient } from './orders.ts'
 
 export interface AppData {
   readonly planSnapshots: PlanSnapshots
   readonly planRestores: PlanRestores
+  /** Call before an app's first release on this host is checked against its data. */
+  settleMoves(): Promise<void>
+  /**
+   * Call before that release starts. Waits for a move to this host, and puts its data in place. With `mustBePlaced`, it
+   * throws if the move has been cancelled.
+   */
+  admit(app: string, how: { mustBePlaced: boolean; onWait(reason: string): void }, signal: AbortSignal): Promise<void>
+  readonly departures: Pick<Departures, 'withData' | 'evacuate'>
+  /** Says how far the work on an app's data is, if there is any. */
+  activities(): { readonly app: string; readonly progress: DataProgress }[]
   /** Of the apps whose settings ask for snapshots. */
   statuses(): ReadonlyMap<string, SnapshotStatus>
   problems(app: string): string[]
@@ -53,7 +66,12 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
   const upkeep = new Upkeep(parts)
   await parts.store.load()
   new Holder(context, parts.store, parts.peers, parts.operations).serve()
+  const moves = new Moves(parts)
   return {
+    departures: moves.departures,
+    activities: () => parts.operations.list(),
+    settleMoves: () => moves.arrivals.settle(),
+    admit: (app, how, signal) => moves.arrivals.admit(app, how, signal),
     planSnapshots: new PlanSnapshots(parts),
     planRestores: new PlanRestores(parts),
     statuses: () => upkeep.statuses,
@@ -71,9 +89,13 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
     order: (order, caller, client) => new OrderRun(parts, upkeep, order, caller, client),
     list: (group, app, signal) => listData(parts, group, app, signal),
     verifyCopies: (group, app, how) => verifyData(parts, group, app, how),
-    start: () => upkeep.start(),
+    start() {
+      upkeep.start()
+      moves.start()
+    },
     async stop() {
       upkeep.stop()
+      moves.stop()
       stopping.abort(new FleetError('unavailable', 'the daemon is stopping'))
       await parts.operations.idle()
     },

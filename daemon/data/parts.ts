@@ -51,6 +51,8 @@ export function createParts(context: DataContext, onPublished: () => void): Data
       const begin = (operation: Operation): ReturnType<typeof work> => {
         // A deploy may have changed the set during the wait.
         const set = sets.demand(app)
+        const moving = set.writers.map(({ control }) => control.heldFor()).find(hold => hold?.move)
+        if (moving !== undefined) throw new FleetError('conflict', `${app} is stopped because ${moving.reason}`)
         if (namesOf(set).every(name => names.includes(name))) return work(set, operation)
         throw new FleetError('conflict', `the apps that share volumes with ${app} have changed; try again`)
       }

@@ -112,6 +112,7 @@ export class Upkeep {
     this.perform('tidy', () => this.tidy(), TIDY_EVERY_MS)
     const statuses = new Map<string, SnapshotStatus>()
     for (const set of sets.recent()) {
+      if (set.writers.some(({ control }) => control.heldFor()?.move)) continue
       if (set.writers.some(({ control }) => control.heldFor() !== undefined)) this.recover(set)
       const schedule = this.scheduleOf(set)
       if (schedule === undefined) continue

@@ -12,6 +12,7 @@ import {
   appQuerySchema,
   assignmentQuery,
   blockedSchema,
+  moveDataQuery,
   placementQuery,
   remedySchema,
   standingSchema,
@@ -310,6 +311,8 @@ export const APP_ROUTES = {
       placement: placementQuery.optional(),
       assignment: assignmentQuery,
       allowDataLoss: allowDataLossQuery,
+      /** The default suits a client that would leave a draft's `moves` out of its plan. */
+      moveData: moveDataQuery.default('none'),
       deployer: publicKey.optional(),
     }),
     body: preflightSchema,

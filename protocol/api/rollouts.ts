@@ -221,6 +221,8 @@ export const draftSchema = z.object({
    */
   placement: placementSchema.nullable().optional(),
   assignment: list(nodeId).optional(),
+  /** The `moves` to put in the plan: the hosts that hand the app and its data to another. */
+  moves: list(z.object({ from: nodeId, to: nodeId })).optional(),
   /** The hosts that run the app now, but will stop it once the plan completes. */
   stopping: list(z.object({ node: nodeId, name: label })).optional(),
   /** Images that failed in this group before. */
@@ -290,6 +292,8 @@ const pattern = z.string().refine(text => text.indexOf('=') > 0, 'expected TAG=R
 
 /** Without this, a plan that would start an app without its data is refused. */
 export const allowDataLossQuery = z.literal('true').optional()
+/** Which data follows an app to new hosts: `none`, that of an app without a failover time (`pinned`), or `all`. */
+export const moveDataQuery = z.enum(['none', 'pinned', 'all'])
 
 /** `select` may be given several times: every one must match. */
 export const submissionSchema = z.strictObject({
@@ -310,6 +314,7 @@ export const draftQuerySchema = z.strictObject({
   placement: placementQuery.optional(),
   assignment: assignmentQuery,
   allowDataLoss: allowDataLossQuery,
+  moveData: moveDataQuery.optional(),
   /** Drafts the plan as if this generation, the layer's unfinished rollout, had been aborted. */
   supersedes: z
     .string()

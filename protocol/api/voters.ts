@@ -50,6 +50,10 @@ export const leftSchema = z.object({
    * hosts.
    */
   moving: list(z.string()).optional(),
+  /** Set with `moving` while data is being copied, which has no time limit. Says how far that is. */
+  progress: z.string().optional(),
+  /** The apps whose data stays on this host, because no other host can take it. */
+  keptData: list(z.string()).optional(),
 })
 
 export const VOTER_ROUTES = {

@@ -198,6 +198,11 @@ export const planSchema = z
       .array(z.object({ app: label, node: nodeId, repository: repositoryId, snapshot: digest }))
       .max(LIMITS.replicas)
       .optional(),
+    /** The hosts that hand the app and its data to another, which then takes its turn. This is a critical field. */
+    moves: z
+      .array(z.object({ from: nodeId, to: nodeId }))
+      .max(LIMITS.replicas)
+      .optional(),
     /** Lets the plan's hosts start the app on whatever data they have, even none. */
     allowDataLoss: z.literal(true).optional(),
     /**

@@ -4,10 +4,11 @@
 
 export { disrupts, overAppBudget } from './apps/budget.ts'
 export { completed, endOf } from './apps/history.ts'
+export { isMoveUnderWay, planOfMove } from './apps/moves.ts'
 export { placementAfter } from './apps/progress.ts'
 export { jobOf, preDeployOf } from './apps/runs.ts'
 export { soakBlockers } from './apps/soak.ts'
-export { stalled } from './apps/stall.ts'
+export { isPausedByStall, stalled } from './apps/stall.ts'
 export { settled } from './apps/target.ts'
 export { capabilitiesOfLedger } from './formats.ts'
 export { isForwardableToAll } from './legacy/actions.ts'

@@ -23,7 +23,7 @@ import {
   type PlacedHosts,
   reasonToAwaitData,
 } from './data.ts'
-import { isPlaced, matchesPlacement } from './match.ts'
+import { isArriving, isPlaced, matchesPlacement } from './match.ts'
 import type { RequirementsView } from './requirements.ts'
 
 export interface MembersView extends Pick<RequirementsView, 'value' | 'labelsOf'> {
@@ -101,9 +101,10 @@ export function dataLossOf(
   if (added.length > 0 && added.every(({ id }) => view.restored?.includes(id))) return undefined
   const left = dataLeftBehind(holders, placed, { addsHosts: added.length > 0, changesPlacement })
   if (left.length === 0) return undefined
+  const whyNotMoved = added.length === 0 ? '' : ` and cannot move; see "When data cannot move" in docs/guides/moving.md`
   return new FleetError(
     'refused',
-    `${layer} would run without its data, which is on ${describeHolders(left, placed)}; keep ${layer} there, or first copy its FLEET_DATA to the new host; to go on without that data, deploy with --allow-data-loss`,
+    `${layer} would run without its data, which is on ${describeHolders(left, placed)}${whyNotMoved}; keep ${layer} there, or restore a snapshot on the new host; to go on without that data, deploy with --allow-data-loss`,
     { detail: { refused: 'data-loss' } },
   )
 }
@@ -118,8 +119,13 @@ export function rolloutFor(app: AppState, plans: PlanLookup, node: NodeId): Plan
 export function installRefusal(view: RolloutsView, app: AppState, node: NodeId, local: LocalData): string | undefined {
   const plan = rolloutFor(app, view.plans, node)
   const placed = plan === undefined ? app : placementAfter(app, plan)
-  if (!isPinned(placed.placement)) return undefined
+  // Such a host may unpack the release, and starts it only once the move is committed.
+  const awaitsMove = !app.assignment?.includes(node) && plan?.moves?.some(({ to }) => to === node)
+  if (!isPinned(placed.placement) || isArriving(app, node) || awaitsMove) return undefined
   const [{ hosts: holders }, hosts] = [dataOf(view, app), placedHosts(view, placed)]
+  // A plan that was drafted before a move still lists the old host.
+  if (app.moves !== undefined && !hosts.isPlaced(node) && !placedHosts(view, app).isPlaced(node))
+    return 'held back because it has moved to another host'
   const reason = reasonToAwaitData(holders, hosts, { node, local })
   if (reason === undefined) return undefined
   const cause =

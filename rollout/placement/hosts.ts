@@ -118,7 +118,7 @@ function membersIn({ members }: PlacementView, nodes: readonly NodeId[]): Listed
 }
 
 /**
- * Like `replicaHosts`, but a pinned replica's host always matches: only a signed plan may move such a replica (D1). And
+ * Like `replicaHosts`, but the host of a pinned replica, or of one that came with its data, always matches (D1). And
  * a program that has completed does not fail over, since another host would run it again.
  */
 function votersView(view: PlacementView, app: App, placement: Placement): ReplicaHost[] {
@@ -126,8 +126,11 @@ function votersView(view: PlacementView, app: App, placement: Placement): Replic
     .filter(({ layers }) => layers.some(({ layer, completed }) => layer === app.layer && completed === 'program'))
     .filter(({ id, status }) => status !== 'left' && !isWrittenOff(view.value, id))
     .map(({ id }) => id)
+  const stays = ({ node }: ReplicaHost): boolean =>
+    app.assignment?.includes(node) === true &&
+    (isPinned(placement) || app.moves?.arrived.some(each => each.node === node) === true)
   return replicaHosts(view, app, placement)
-    .map(host => (isPinned(placement) && app.assignment?.includes(host.node) ? { ...host, matches: true } : host))
+    .map(host => (stays(host) ? { ...host, matches: true } : host))
     .map(host => (host.state === 'lost' && completed.includes(host.node) ? { ...host, state: 'down' } : host))
 }
 

@@ -3,8 +3,9 @@ export { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
 export { isPinned, type LocalData } from './data.ts'
 export { dataLossOf, dataOf, dataProblemOf, installRefusal, placedHosts, rolloutFor } from './data-hosts.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
-export { type HostLabels, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
+export { type HostLabels, isArriving, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
 export { claimOf, lacksMemoryToDeploy, memoryLeft, needOf } from './memory.ts'
+export { destinationFor, groupMovesData, movesFor, movesWithData } from './moves.ts'
 export {
   addressesOverlap,
   blockingConflict,

@@ -21,6 +21,9 @@ export function isPlaced(
   return placement === null || matchesPlacement(placement, host)
 }
 
+/** Whether the app's data is being copied to a host, which meanwhile prepares to run the app. */
+export const isArriving = ({ moves }: Pick<App, 'moves'>, node: NodeId): boolean => moves?.current?.to === node
+
 /** Returns every tag selector that affects whether a host runs this app, and with which image. */
 export const selectorsOf = ({ placement, terms, target }: App): Selector[] =>
   [

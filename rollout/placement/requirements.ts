@@ -26,6 +26,8 @@ export interface Requirements {
   readonly ports?: ((tags: ListedMember['tags']) => readonly PortClaim[]) | undefined
   /** Names the volumes that other apps may mount too. The names are unique in a group. */
   readonly volumes?: readonly string[] | undefined
+  /** Whether it may keep data in a path of the host, which does not move with it. */
+  readonly writesToHost?: true | undefined
 }
 
 export const NO_REQUIREMENTS: Requirements = { memory: 0 }

@@ -16,7 +16,7 @@ import { hasBit } from '../ledger/state/bits.ts'
 import { describeReason } from '../ledger/state/reasons.ts'
 import { rosterIndex } from '../ledger/state/roster.ts'
 import type { AppState, HistoryEntry, Hold, PlanLookup, Target, Terms } from '../ledger/state/value.ts'
-import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
+import { type HostLabels, isArriving, isPlaced, selectorsOf } from '../placement/index.ts'
 
 /** The inputs for deciding which image one layer of one host should run. */
 export interface DesiredInput {
@@ -95,7 +95,8 @@ function reasonToStop({ app, node, host, current }: DesiredInput, active: Plan |
       cause: 'failed',
       reason: app.reason.code === 'stack-failed' ? describeReason(app.reason) : "the app's first release failed",
     }
-  if (isPlaced(app, node, host) || (active !== undefined && isNeededBy(active, app, node))) return undefined
+  if (isPlaced(app, node, host) || isArriving(app, node) || (active !== undefined && isNeededBy(active, app, node)))
+    return undefined
   return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }
 

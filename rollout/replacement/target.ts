@@ -4,7 +4,7 @@ import { describePhase, isWrittenOff, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/rules/readmit.ts'
 import { activePhase, cannotRollBack, isBehind, isForward, isOver, rollbackImage } from '../ledger/rules/stages.ts'
 import { hasBit } from '../ledger/state/bits.ts'
-import { isPlaced } from '../placement/index.ts'
+import { isArriving, isPlaced } from '../placement/index.ts'
 import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
 import {
   consentGate,
@@ -134,7 +134,7 @@ function stop(
 
 /** Returns the image for an empty slot. Installing it disrupts nothing, so it waits for no permit or rollout. */
 function firstImage({ app, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
-  if (current !== null || !isPlaced(app, node, host)) return undefined
+  if (current !== null || !(isPlaced(app, node, host) || isArriving(app, node))) return undefined
   if (desired.type === 'move') return desired.image
   const { target, assignment } = app
   // A host that is assigned a replica must install the app's target image, even if the plans that rolled out that image
@@ -194,6 +194,9 @@ function forward(situation: InRollout, index: number): Move {
   if (hasBit(app.failed, index)) return failedBefore(situation, index)
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(app.ok, index)) return nothing(`already updated in generation ${body.generation}`)
+  // The host first gets the data and the release that ran on it. It can then update, and go back, like any other.
+  if (current === null && body.moves?.some(({ to }) => to === situation.node))
+    return nothing("waiting for the app's data")
   // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
   const staysAsIs = reinstall === null || (!reinstall.due && movesOnly(body))
   const turn = stackGate(app)

@@ -36,7 +36,7 @@ export async function askHosts(
   const body = { layer, kind, restart, ...(release === undefined ? {} : { release }) }
   const answer = await context.client.stream(
     'POST /v1/rollouts/:group/preflight',
-    { params: { group }, query: { ...placementQuery(placed), deployer }, body },
+    { params: { group }, query: { ...placementQuery(placed), moveData: placed.moveData ?? 'pinned', deployer }, body },
     () => undefined,
   )
   return answer.hosts.filter(({ node }) => node === (only ?? node))

@@ -19,7 +19,7 @@ const MAX_RECOVERY_MS = 30_000
 const POLL_MS = 500
 
 /** `run` is the deploy of a one-shot app. */
-export type Action = 'deploy' | 'run' | 'rollback' | 'restart' | 'scaling' | 'removal' | 'local plan'
+export type Action = 'deploy' | 'run' | 'rollback' | 'restart' | 'scaling' | 'move' | 'removal' | 'local plan'
 
 const WORDINGS: Partial<Record<Action, Report['wording']>> = {
   // To a host, a removal is the start of a release that runs nothing.

@@ -1,4 +1,4 @@
-import type { AppView, Digest } from '../../../protocol/index.ts'
+import type { AppView, Digest, NodeId, RolloutDraft } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { readRollout } from '../../rollouts/find.ts'
 import { PAUSED } from '../../rollouts/follow.ts'
@@ -44,12 +44,7 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   const drafted = await draftToSupersede(context, signer, request, { ...scope, superseded })
   if (superseded !== undefined) announce(context, `this supersedes the unfinished rollout of ${superseded.version}`)
   warnOfDelays(context, drafted)
-  const stopping = drafted.draft.stopping?.map(({ name }) => name)
-  if (stopping !== undefined && scope.placement !== undefined)
-    announce(
-      context,
-      `${layer} will be stopped on ${listed(stopping)} once the other hosts are healthy; its data will not be moved or deleted`,
-    )
+  if (scope.placement !== undefined) for (const line of departuresOf(drafted.draft)) announce(context, line)
   const code = await signAndSubmit(context, signer, drafted, { ...options, report: appReport(context, layer, action) })
   if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, await readRollout(context, ref), layer)))
     return code
@@ -58,6 +53,23 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
     `there is no earlier release to go back to, so the rollout was aborted; deploy a fixed release, or run "fleetctl undeploy ${layer}"`,
   )
   return 1
+}
+
+/** Says what becomes of the app on the hosts that a new placement leaves out. */
+export function departuresOf({ layer, stopping = [], moves = [], roster }: RolloutDraft): string[] {
+  const nameOf = (id: NodeId): string => [...stopping, ...roster].find(({ node }) => node === id)?.name ?? id
+  const stopped = stopping.filter(({ node }) => !moves.some(({ from }) => from === node)).map(({ name }) => name)
+  return [
+    ...moves.map(
+      ({ from, to }) =>
+        `${layer} moves with its data from ${nameOf(from)} to ${nameOf(to)}, and stops only while the last changes are copied`,
+    ),
+    ...(stopped.length === 0
+      ? []
+      : [
+          `${layer} will be stopped on ${listed(stopped)} once the other hosts are healthy; its data will not be moved or deleted`,
+        ]),
+  ]
 }
 
 export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<AppView['rollout']> =>

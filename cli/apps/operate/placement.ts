@@ -59,7 +59,7 @@ export function selectorLabel(placement: Pick<Placement, 'hosts'> | null | undef
 
 export function placementLine(placement: Placement | null, release: Release): string {
   if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
-  const note = placement !== null && keepsData(release) ? ' (local app data is not moved between hosts)' : ''
+  const note = placement?.failover != null && keepsData(release) ? ' (a failover starts without the data)' : ''
   return `placement: ${describePlacement(placement)}${note}`
 }
 

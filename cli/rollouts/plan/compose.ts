@@ -99,6 +99,7 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     ...(draft.select === undefined ? {} : { select: draft.select }),
     ...(draft.placement === undefined ? {} : { placement: draft.placement }),
     ...(draft.assignment === undefined ? {} : { assignment: draft.assignment }),
+    ...(draft.moves === undefined ? {} : { moves: [...draft.moves] }),
     strategy,
     coordination: request.coordination ?? NO_GATES.coordination,
     canary: strategy === 'canary' ? Math.min(request.canary ?? 1, size) : 0,

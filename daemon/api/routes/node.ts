@@ -8,6 +8,8 @@ import type { ApiHandlers } from '../http/index.ts'
 
 /** How long a leave request waits for voter roles to be transferred. Must be below fleetctl's request timeout. */
 const HAND_OFF_WAIT_MS = 8_000
+/** How long a leave request waits for data to move before it says how far that is. */
+const PROGRESS_MS = 1_000
 
 /** Routes about this daemon itself. */
 export function nodeHandlers({ node, cluster, host }: ServerDeps) {
@@ -66,11 +68,19 @@ export function nodeHandlers({ node, cluster, host }: ServerDeps) {
         .members()
         ?.members()
         .every(({ id, status }) => id === network.self || status === 'left')
-      node.requestStop({ leave: true })
+      // The leave goes on if its caller goes away.
+      const moved = node.moveData().then(apps => {
+        node.requestStop({ leave: true })
+        return apps
+      })
+      const keptData = await Promise.race([moved, sleep(PROGRESS_MS, undefined, { ref: false })])
+      if (keptData === undefined) return { moving: node.dataProgress().apps, progress: node.dataProgress().text }
+      const data = keptData.length === 0 ? {} : { keptData }
       const kept = await Promise.race([node.prepareToLeave(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
-      if (kept !== undefined) return kept.length === 0 ? {} : { keptVotes: kept, ...(isLast && { lastMember: true }) }
+      if (kept !== undefined)
+        return kept.length === 0 ? data : { ...data, keptVotes: kept, ...(isLast && { lastMember: true }) }
       const moving = node.movingApps()
-      return moving.length === 0 ? { handingOff: true } : { moving }
+      return moving.length === 0 ? { ...data, handingOff: true } : { ...data, moving }
     },
     // A shutdown is not cancelled when its caller goes away.
     'POST /v1/shutdown': async (_request, update) => ({ problems: await node.shutDown(step => void update({ step })) }),

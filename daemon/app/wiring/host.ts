@@ -29,6 +29,7 @@ import {
   createHostLock,
   createHostPermits,
   createLayerFactory,
+  createMoveLedger,
   createReboots,
   createReleaseLayers,
   createRequirementsCache,
@@ -178,6 +179,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     requirements,
     value: () => ledger.known(node.labels().group),
     layers: layers.all,
+    data: (): AppData => data,
     onChange,
   })
   const manifest: AppPeers['manifest'] = (image, signal) => appPeers.manifest(image, signal)
@@ -190,6 +192,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     secrets,
     throttles: imageServices.throttles,
     ledger: createDataLedger(node, ledger, manifest),
+    moves: createMoveLedger(node, ledger, requirements),
     limits: live.settings,
     manifest,
     coDeployed: isolation.coDeployed,

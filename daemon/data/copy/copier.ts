@@ -1,4 +1,5 @@
 import { createInterface } from 'node:readline'
+import type { Duplex } from 'node:stream'
 import { FleetError } from '../../../protocol/index.ts'
 import { helperCommand } from '../../host/drivers/index.ts'
 import type { DataContext } from '../context.ts'
@@ -8,6 +9,8 @@ import type { CopyJob, CopyReport, Destination, PassRequest, PassResult } from '
 
 /** The daemon's end of a copying process. */
 export interface Copier {
+  /** What a process that sends or receives exchanges with the other host's. */
+  readonly peer: Duplex | undefined
   /** Resolves when the next pass has ended. Without `request`, the process makes that pass by itself. */
   pass(request?: PassRequest, onProgress?: (bytes: number) => void): Promise<PassResult>
 }
@@ -29,7 +32,7 @@ export async function withCopier<T>(
   const { child, ended } = await start({
     name: 'the copying process',
     command: endingWithDaemon([...helperCommand('fleetd-copy.js'), JSON.stringify(job)]),
-    stdio: ['pipe', 'pipe', 'pipe'],
+    stdio: job.type === 'send' || job.type === 'receive' ? ['pipe', 'pipe', 'pipe', 'pipe'] : ['pipe', 'pipe', 'pipe'],
     signal: AbortSignal.any([signal, done.signal]),
   })
   const output = createInterface({ input: child.stdout! })
@@ -50,9 +53,10 @@ export async function withCopier<T>(
     }
   }
   try {
-    return await work({ pass })
+    return await work({ pass, peer: child.stdio[3] as Duplex | undefined })
   } finally {
     done.abort()
+    child.stdio[3]?.destroy()
     await ended.catch(() => undefined)
   }
 }

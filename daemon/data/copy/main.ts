@@ -3,13 +3,14 @@
 import { writeFileSync, writeSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { KnownFiles } from './known-files.ts'
-import type { CopyJob, CopyReport, PassRequest, PassResult } from './messages.ts'
+import type { CopyJob, CopyReport, PassRequest, PassResult, Roots } from './messages.ts'
 import { Mirror } from './mirror.ts'
 import { Pass } from './pass.ts'
 import { finishRestored, formatNotes } from './restored.ts'
 import { syncFileSystem } from './system-calls.ts'
-import { errorCode, openDirectory, using } from './tree.ts'
+import { errorCode, openDirectory, type Sink, using } from './tree.ts'
 
+const PEER = 3
 const PROGRESS_EVERY_MS = 250
 const NOTHING: PassResult = { files: 0, bytes: 0, changedBytes: 0, changing: null }
 
@@ -26,24 +27,42 @@ function advanceTo(next: number): void {
 }
 const advanceBy = (more: number): void => advanceTo(bytes + more)
 
-async function mirror({ roots, to, memory, notes }: Extract<CopyJob, { type: 'mirror' }>): Promise<void> {
-  const [sink, known] = [new Mirror(to, advanceBy), new KnownFiles(memory)]
+/** Makes a pass for each request. `finish` completes the copy. */
+async function serve(
+  roots: Roots,
+  sink: Sink,
+  known: KnownFiles,
+  finish: (pass: Pass, request: PassRequest) => void,
+): Promise<void> {
   for await (const line of createInterface({ input: process.stdin })) {
     bytes = 0
-    const { stillSince, isDurable } = JSON.parse(line) as PassRequest
-    pass = new Pass(sink, known, stillSince, advanceTo)
+    const request = JSON.parse(line) as PassRequest
+    pass = new Pass(sink, known, request.stillSince, advanceTo)
     const result = pass.run(roots)
-    if (notes !== undefined) writeFileSync(notes, formatNotes(pass.notes))
-    if (isDurable) using(openDirectory(to.path), syncFileSystem)
+    finish(pass, request)
     report({ type: 'done', result })
   }
 }
 
 async function run(job: CopyJob): Promise<void> {
-  if (job.type === 'mirror') return mirror(job)
-  finishRestored(job)
-  using(openDirectory(job.path), syncFileSystem)
-  report({ type: 'done', result: NOTHING })
+  const done = (): void => report({ type: 'done', result: NOTHING })
+  switch (job.type) {
+    case 'mirror':
+      return serve(job.roots, new Mirror(job.to, advanceBy), new KnownFiles(job.memory), ({ notes }, { isDurable }) => {
+        if (job.notes !== undefined) writeFileSync(job.notes, formatNotes(notes))
+        if (isDurable) using(openDirectory(job.to.path), syncFileSystem)
+      })
+    case 'send': {
+      const sender = new (await import('./remote.ts')).Sender(PEER, advanceBy)
+      return serve(job.roots, sender, new KnownFiles(undefined), () => sender.end())
+    }
+    case 'receive':
+      return (await import('./remote.ts')).receive(PEER, job.to, advanceBy, done)
+    case 'finish':
+      finishRestored(job)
+      using(openDirectory(job.path), syncFileSystem)
+      return done()
+  }
 }
 
 await run(JSON.parse(process.argv[2]!)).catch((error: Error) => {

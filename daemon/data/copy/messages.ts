@@ -22,6 +22,9 @@ export type CopyJob =
       readonly memory?: string
       readonly notes?: string
     }
+  /** These two talk through descriptor 3. */
+  | { readonly type: 'send'; readonly roots: Roots }
+  | { readonly type: 'receive'; readonly to: Destination }
   /** Completes a tree that restic or tar has unpacked. One that is not trusted keeps no setuid or setgid file. */
   | { readonly type: 'finish'; readonly path: string; readonly notes: string; readonly isTrusted: boolean }
 

@@ -103,7 +103,7 @@ export class Mirror implements Sink {
   }
 
   /** Opens the file that is to get this name, with its old content if it can be changed in place. */
-  private openFile(name: Buffer, size: number): number {
+  openFile(name: Buffer, size: number): number {
     const [entry, info] = this.claim(name)
     // Another name of the file may have to keep the old content.
     if (info?.isFile() !== true || info.nlink > 1n || (!IS_ROOT && (info.mode & 0o600n) !== 0o600n))
@@ -113,7 +113,7 @@ export class Mirror implements Sink {
     return file
   }
 
-  private write(file: number, offset: number, bytes: Uint8Array): void {
+  write(file: number, offset: number, bytes: Uint8Array): void {
     const present = readAt(file, ours, { offset, length: bytes.length })
     const differs = (at: number): boolean =>
       Buffer.compare(bytes.subarray(at, at + COMPARED_BYTES), present.subarray(at, at + COMPARED_BYTES)) !== 0
@@ -128,14 +128,14 @@ export class Mirror implements Sink {
   }
 
   /** Makes a part of a file a hole. */
-  private clear(file: number, { offset, length }: Range): void {
+  clear(file: number, { offset, length }: Range): void {
     const end = Math.min(offset + length, Number(statOf(file).size))
     if (end <= offset || punchHole(file, { offset, length: end - offset })) return
     for (let at = offset; at < end; at += PIECE_BYTES)
       this.write(file, at, Buffer.alloc(Math.min(PIECE_BYTES, end - at)))
   }
 
-  private closeFile(file: number, size: number, attributes: Attributes): void {
+  closeFile(file: number, size: number, attributes: Attributes): void {
     if (Number(statOf(file).size) !== size) ftruncateSync(file, size)
     this.setAttributes(file, attributes)
     closeSync(file)

@@ -90,7 +90,7 @@ export function setModificationTime(path: Buffer, ns: bigint, links?: 'follow'):
 export type Xattrs = readonly (readonly [name: string, value: Uint8Array])[]
 
 /** The others, such as SELinux labels and file capabilities, belong to the host or give power over it. */
-const COPIED_XATTR = /^(user\.[^\0]+|system\.posix_acl_(access|default))$/
+export const COPIED_XATTR = /^(user\.[^\0]+|system\.posix_acl_(access|default))$/
 
 const scratch = Buffer.alloc(MAX_XATTR_BYTES)
 const nameOf = (name: string): Buffer => terminated(Buffer.from(name, 'latin1'))

@@ -25,7 +25,7 @@ const pathOf = (repository: Repository, { kind, digest }: Pick<Wanted, 'kind' | 
   kind === 'list' ? repository.listPath(digest) : pathIn(repository.root, { kind, digest })
 
 /** Waits until the bandwidth limits have allowed all the bytes. */
-async function pace(throttle: Throttles['up'], peer: NodeId, bytes: number, signal: AbortSignal): Promise<void> {
+export async function pace(throttle: Throttles['up'], peer: NodeId, bytes: number, signal: AbortSignal): Promise<void> {
   for (let left = bytes; left > 0;) left -= await throttle.take(peer, left, signal)
 }
 

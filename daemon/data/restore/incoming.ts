@@ -49,9 +49,13 @@ export async function expireIncoming(set: Work): Promise<void> {
   if (await isOlder(preparedOf(set), PREPARED_MS)) await clearIncoming(set)
 }
 
+/** Returns a path whose content is kept for a week. */
+export const newAside = async (context: DataContext, app: string): Promise<string> =>
+  join(await makeDirectory(asideRoot(context)), `${app}-${new Date().toISOString()}`)
+
 /** Moves a directory to where it stays for a week, and returns that path. */
 export async function setAside(context: DataContext, app: string, directory: string): Promise<string> {
-  const path = join(await makeDirectory(asideRoot(context)), `${app}-${new Date().toISOString()}`)
+  const path = await newAside(context, app)
   await rename(directory, path)
   return path
 }

@@ -22,7 +22,7 @@ export { mayBeHostPath } from './container/mounts.ts'
 export { canPinVolumes } from './container/volume-pins.ts'
 export type { DataControl, DataHold } from './data/control.ts'
 export { createDataOwners, type DataOwners } from './data/data-owners.ts'
-export { isBelow, readMounts, resolved } from './data/disk.ts'
+export { isBelow, readMounts, resolved, volumeContents } from './data/disk.ts'
 export { StackData } from './data/stack-data.ts'
 export {
   type ActiveSettings,

@@ -155,7 +155,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
           watchForDrift(name)
           layers.flipped(name)
         },
-        beforeLeave: init.evacuation.beforeLeave,
+        beforeLeave: init.evacuation.beforeRetirement,
         stay: init.evacuation.stay,
         onRetired: () => requestStop({ leave: true }),
       },

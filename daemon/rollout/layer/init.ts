@@ -31,7 +31,9 @@ export interface LayerInit {
   readonly members: LayerMembers
   readonly evidence: LayerEvidence
   readonly dataGate?: DataGate
-  readonly appData?: Pick<AppData, 'planSnapshots' | 'planRestores' | 'statuses' | 'problems'> | undefined
+  readonly appData?:
+    | Pick<AppData, 'planSnapshots' | 'planRestores' | 'settleMoves' | 'admit' | 'statuses' | 'problems'>
+    | undefined
   readonly consents: Pick<Consents, 'current'>
   readonly intents: IntentStore
   readonly hostLock: HostLock

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AGENT_LAYER, agentImageProblem, backoffMs, type Digest } from '../../../protocol/index.ts'
-import { appsOf, isOver, isPlaced } from '../../../rollout/index.ts'
+import { appsOf, isArriving, isOver, isPlaced } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -96,9 +96,9 @@ export function createReleaseLayers({ network, labels, log }: NodeContext, init:
       for (const app of apps) {
         const { plans, host } = of(app.layer)!
         const plan = isOver(app.phase) ? undefined : plans(app.plan!)?.body
-        if (plan?.roster.includes(node) || app.assignment?.includes(node)) named.add(app.layer)
+        if (plan?.roster.includes(node) || app.assignment?.includes(node) || isArriving(app, node)) named.add(app.layer)
         if (plan?.roster.includes(node)) images.set(app.layer, plan.image)
-        else if (app.target !== null && (host === undefined || isPlaced(app, node, host)))
+        else if (app.target !== null && (host === undefined || isPlaced(app, node, host) || isArriving(app, node)))
           images.set(app.layer, app.target.image)
       }
       if (!isStopped) want(images)

@@ -48,8 +48,19 @@ export function createLayerSteps(
     const update = updateOf(shared.intent, shared)
     return update?.kind === 'revert' ? undefined : update?.to
   })
-  const checkData = async (image: Digest): Promise<void> =>
-    shared.value && init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
+  const checkData = async (image: Digest): Promise<void> => {
+    if (driver.current().digest === undefined) await init.appData?.settleMoves()
+    if (shared.value !== undefined) await init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
+  }
+  /** Holds back the first release on this host while its data is on the way. */
+  const awaitData = async (image: Digest): Promise<ReplacementInput | undefined> => {
+    if (driver.current().digest !== undefined) return undefined
+    const onWait = (reason: string): void => progress.entered('waiting', reason)
+    return init.appData?.admit(layer, { mustBePlaced: shared.intent === null, onWait }, signal).then(
+      () => undefined,
+      error => ({ type: 'flip-failed', image, why: 'busy', reason: toFleetError(error).message }),
+    )
+  }
   const staging = createStaging(init, { audit, progress, saveTaintEvidence, checkData }, signal)
   const ledger = createLayerLedger(init, shared, { audit, progress }, signal)
   const parts = {
@@ -101,7 +112,7 @@ export function createLayerSteps(
         if (stage === 'handing-over' && init.strategy.afterSuccess === 'retiring') await activation.evacuate(token)
         return ledger.reread(token, step.asked, stage === 'resuming')
       case 'flip':
-        return withDataSteps(init, shared, ofUpdate()).flip(step.image, step.actBy)
+        return (await awaitData(step.image)) ?? withDataSteps(init, shared, ofUpdate()).flip(step.image, step.actBy)
       case 'remove':
         return activation.remove(step.reason)
       case 'confirm':

@@ -51,6 +51,8 @@ export interface DraftScope {
   /** The hosts that the placement of a whole stack chose for the replicas. */
   readonly assignment?: readonly NodeId[] | undefined
   readonly allowDataLoss?: 'true' | undefined
+  /** Which data follows the app to new hosts. By default, that of an app without a failover time. */
+  readonly moveData?: 'none' | 'pinned' | 'all' | undefined
   /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined
   /** The generation of the layer's rollout that is to be aborted when the plan starts. */

@@ -55,7 +55,7 @@ import { startPlan } from './submit.ts'
 /** A plan that arrives already expired gets an audit entry only if it was signed less than this long ago. */
 const RECENT_MS = 60 * 60_000
 
-type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'assignment' | 'release' | 'allowDataLoss'>
+type PlacementScope = Pick<DraftScope, 'layer' | 'placement' | 'assignment' | 'release' | 'allowDataLoss' | 'moveData'>
 
 /** The operator's interface to rollouts: submitting plans and orders (such as pause or undo), and reading status. */
 export interface Rollouts extends RolloutReports {
@@ -146,15 +146,18 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   }
 
   async function placeIn(view: PlacementView, scope: PlacementScope, signal: AbortSignal): Promise<PlacementDraft> {
-    const { layer, placement, assignment, release, allowDataLoss } = scope
+    const { layer, placement, assignment, release, allowDataLoss, moveData = 'pinned' } = scope
     const app = appState(view.value, layer, plans.get)
     const first = await draftPlacement(view, app, placement, release, assignment)
-    if (first.dataLoss === undefined) return first
+    if (first.dataLoss === undefined && moveData !== 'all') return first
     const inGroup = members.all().filter(({ group }) => group === view.value.group)
-    const restored = await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
+    const restored = moveData === 'all' ? [] : await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
     const draft = await draftPlacement({ ...view, restored }, app, placement, release, assignment)
-    if (draft.dataLoss !== undefined && allowDataLoss === undefined) throw draft.dataLoss
-    return draft
+    if (allowDataLoss !== undefined || (draft.dataLoss === undefined && moveData !== 'all')) return draft
+    await init.requirements.load(view.value)
+    const moving = await draftPlacement(view, app, placement, release, assignment, moveData)
+    if (moving.dataLoss !== undefined) throw moving.dataLoss
+    return moving
   }
 
   const place: Rollouts['place'] = async (value, scope, signal) => {

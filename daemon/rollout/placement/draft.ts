@@ -14,10 +14,12 @@ import {
   assignReplicas,
   dataLossOf,
   dataOf,
+  isPinned,
   isPlaced,
   isWrittenOff,
   type ListedMember,
   lacksMemoryToDeploy,
+  movesFor,
   NO_REQUIREMENTS,
   needsAnything,
   type PlacementView,
@@ -35,7 +37,7 @@ import { conflictsAmong, memoryRefusal, portRefusal } from './shortages.ts'
 
 export interface PlacementDraft {
   /** The placement fields to put in the plan. Empty if the app keeps its placement and its hosts. */
-  readonly change: Pick<Plan, 'placement' | 'assignment'>
+  readonly change: Pick<Plan, 'placement' | 'assignment' | 'moves'>
   /** The members that run the app once the plan is done. */
   readonly hosts: ReadonlySet<NodeId>
   /** Set if the plan would leave data of the app behind, which needs the operator's consent. */
@@ -51,7 +53,7 @@ export interface ReleaseNeeds extends Requirements {
  * Computes the hosts that a plan would run an app on. Throws `bad-input` for an invalid tag pattern, and `refused` for
  * a new placement that cannot be met. `asked` is the placement that a deploy or scale requests. If it is undefined, as
  * in a rollback, the app stays on its current hosts and neither memory nor ports are checked. `chosen` are the
- * only hosts that may get a replica.
+ * only hosts that may get a replica. `moving` says which data follows the app to its new hosts.
  */
 export async function draftPlacement(
   view: PlacementView,
@@ -59,6 +61,7 @@ export async function draftPlacement(
   asked: Placement | null | undefined,
   release?: ReleaseNeeds,
   chosen?: readonly NodeId[],
+  moving: 'none' | 'pinned' | 'all' = 'none',
 ): Promise<PlacementDraft> {
   // Redeploy an undeployed app to its former hosts, which still have its data.
   const former = asked === null ? null : stored.undeployedFrom
@@ -75,13 +78,23 @@ export async function draftPlacement(
     member => member.group === view.value.group && isPlaced(after, member.id, view.labelsOf(member)),
   )
   if (asked != null && hosts.length === 0) assertNotStranded(view, app, after.assignment ?? [])
+  const wantsMove = moving === 'all' || (moving === 'pinned' && isPinned(after.placement))
+  const writesToHost = stored.target !== null && view.requirements?.of(stored.target.image).writesToHost
+  const moves =
+    wantsMove && !writesToHost && change.placement !== undefined ? movesFor(view, stored, after, hosts) : undefined
+  const carried = (partner: VolumePartner): VolumePartner => ({
+    ...partner,
+    hosts: partner.hosts.map(node => moves?.find(({ from }) => from === node)?.to ?? node),
+  })
   // The partners of a stack's release may move too, so `placeStack` checks them when all have their hosts.
-  if (view.pending === undefined) assertBesidePartners(view, app.layer, placedOn(view, after), partners)
+  if (view.pending === undefined) assertBesidePartners(view, app.layer, placedOn(view, after), partners.map(carried))
   const isChecked = (member: ListedMember): boolean =>
     isReachable(member) && !isWrittenOff(view.value, member.id) && release?.selects(member.tags) === true
   if (needsAnything(need)) assertFits(view, app, need, hosts.filter(isChecked))
+  const ids = new Set(hosts.map(({ id }) => id))
+  if (moves !== undefined) return { change: { ...change, moves }, hosts: ids }
   const dataLoss = dataLossOf(view, stored, after, { hosts, changesPlacement: change.placement !== undefined })
-  return { change, hosts: new Set(hosts.map(({ id }) => id)), ...(dataLoss && { dataLoss }) }
+  return { change, hosts: ids, ...(dataLoss && { dataLoss }) }
 }
 
 /** Throws `refused` if one of the members lacks a port or the memory for a release. */
@@ -174,7 +187,8 @@ function changeTo(
     const atLimit = membersAmong(view, hosts, host => host.state === 'up' && host.atLayerLimit === true)
     throw atLimit.length > 0 ? layerLimitRefusal(view, app, atLimit) : tooFewInService(view, wanted.replicas, hosts)
   }
-  if (replicas === null) return isSame ? {} : { placement }
+  // An app without replicas has an assignment only if a move has taken it out of its placement.
+  if (replicas === null) return isSame && app.assignment === null ? {} : { placement }
   // If the placement is unchanged, a plan moves replicas only if they are pinned, if a current host lacks a port or the
   // memory for the release, or if other apps decide their hosts. The voters make all other moves.
   const follows = chosen !== undefined || partners.some(partner => !areTogether(current, partner.hosts))

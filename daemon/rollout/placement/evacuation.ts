@@ -1,11 +1,14 @@
 import { type App, appsOf, canVacate, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import type { AppData } from '../../data/index.ts'
 import { labelsOf } from '../host-labels.ts'
 import type { LayerView } from '../layer/layer.ts'
 import type { RequirementsCache } from './requirements.ts'
 
 const POLL_MS = 100
+const RETRY_MS = 10_000
+const MIB = 1024 * 1024
 const DRAIN_TIMEOUT_MS = 300_000
 /**
  * How long a leaving host waits for its replicas to move. The whole leave is limited to three minutes, which must also
@@ -29,6 +32,15 @@ export interface Evacuation {
    * to move.
    */
   beforeLeave(): Promise<void>
+  /**
+   * Moves the apps that leave only with their data, which has no time limit. Returns those that no host can take.
+   * Throws if a move fails.
+   */
+  moveData(): Promise<string[]>
+  /** The apps that `moveData` has not moved yet, and how far it is. */
+  dataProgress(): { readonly apps: string[]; readonly text: string }
+  /** Like `beforeLeave`, for a host whose disk is about to be deleted. It waits until all data that can move has moved. */
+  beforeRetirement(): Promise<void>
   /** Undoes `beforeLeave`: the host stops reporting that it is leaving. */
   stay(): void
   /**
@@ -43,6 +55,7 @@ export interface EvacuationInit {
   value(): LedgerValue | undefined
   readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
   readonly requirements: RequirementsCache
+  data(): Pick<AppData, 'departures' | 'activities'>
   /** Called when `reason` has changed. */
   onChange(): void
 }
@@ -52,6 +65,7 @@ export function createEvacuation(
   init: EvacuationInit,
 ): Evacuation {
   let reason: string | undefined
+  let leaving = new AbortController()
   const statusOf = ({ layer }: App) => init.layers.find(({ name }) => name === layer)?.status()
   const movableIn = (value: LedgerValue): App[] =>
     appsOf(value).filter(
@@ -107,19 +121,55 @@ export function createEvacuation(
     init.onChange()
   }
 
+  async function beforeLeave(): Promise<void> {
+    if (pending().length === 0) return
+    announce('the host is leaving the fleet')
+    // Keep reporting that the host is leaving while it has any replica, or the voters would assume it is back in
+    // service.
+    if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
+  }
+
+  async function moveData(): Promise<string[]> {
+    const staying = await init.data().departures.evacuate(leaving.signal)
+    if (staying.length > 0)
+      log.warn({ apps: staying }, `no other host can take ${staying.join(', ')}; the data stays here`)
+    return staying
+  }
+
   return {
     pending,
+    beforeLeave,
+    moveData,
     async beforeDrain(signal) {
       await untilMoved(timeLimit(DRAIN_TIMEOUT_MS, signal))
     },
-    async beforeLeave() {
-      if (pending().length === 0) return
-      announce('the host is leaving the fleet')
-      // Keep reporting that the host is leaving while it has any replica, or the voters would assume it is back in
-      // service.
-      if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
+    dataProgress() {
+      const apps = init.data().departures.withData()
+      const {
+        step = 'waiting',
+        bytes,
+        totalBytes,
+      } = init
+        .data()
+        .activities()
+        .find(({ app }) => apps.includes(app))?.progress ?? {}
+      const amount = bytes && totalBytes && ` (${Math.floor(bytes / MIB)} of ${Math.ceil(totalBytes / MIB)} MiB)`
+      return { apps, text: `${step}${amount || ''}` }
     },
-    stay: () => announce(undefined),
+    async beforeRetirement() {
+      for (const { signal } = leaving; !signal.aborted; await pause(RETRY_MS, signal))
+        try {
+          await moveData()
+          return await beforeLeave()
+        } catch (error) {
+          log.error({ err: error }, 'this host cannot be replaced until its data has moved; retrying')
+        }
+    },
+    stay() {
+      leaving.abort()
+      leaving = new AbortController()
+      announce(undefined)
+    },
     reason: () => reason,
   }
 }

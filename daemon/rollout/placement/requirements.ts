@@ -57,12 +57,21 @@ function portsOf(kind: Manifest['kind'], { run: { ports, env, checks } }: Releas
 /** Paths that exist on every host, so that two apps that mount one do not exchange files through it. */
 const SYSTEM_PATH = /^\/($|(etc|dev|proc|sys|run|usr|lib|var\/run)(\/|$))/
 
+/** Whether a mount of this path of the host may hold an app's data. */
+export const mayHoldData = (path: string): boolean => path.startsWith('/') && !SYSTEM_PATH.test(path)
+
+const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter(each => typeof each === 'string') : [])
+
+const writesToHost = ({ run }: Release): boolean =>
+  texts(run.volumes)
+    .map(settings.splitVolume)
+    .some(({ source = '', options }) => mayHoldData(source) && !options.includes('ro'))
+
 /** Names a stack's shared volumes, and the paths of the host that serve as one. */
 function volumesOf({ run: { stack, sharedVolumes, volumes } }: Release): Requirements['volumes'] {
-  const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter(each => typeof each === 'string') : [])
   const paths = texts(volumes)
     .flatMap(volume => settings.splitVolume(volume).source ?? [])
-    .filter(source => source.startsWith('/') && !SYSTEM_PATH.test(source))
+    .filter(mayHoldData)
   const names = [...texts(sharedVolumes), ...paths]
   return typeof stack === 'string' && names.length > 0 ? names.map(name => `${stack} ${name}`) : undefined
 }
@@ -70,7 +79,12 @@ function volumesOf({ run: { stack, sharedVolumes, volumes } }: Release): Require
 export const requirementsOf = (kind: Manifest['kind'], release: Release | undefined): Requirements =>
   release === undefined
     ? NO_REQUIREMENTS
-    : { memory: memoryLimitOf(release), ports: portsOf(kind, release), volumes: volumesOf(release) }
+    : {
+        memory: memoryLimitOf(release),
+        ports: portsOf(kind, release),
+        volumes: volumesOf(release),
+        ...(writesToHost(release) && { writesToHost: true }),
+      }
 
 /** The requirements of the releases that a group runs, from their manifests. */
 export interface RequirementsCache extends RequirementsLookup {

@@ -30,6 +30,7 @@ import { operatorReason, stateOf, withState } from './app.ts'
 import { recordData } from './data.ts'
 import { isForHost, permitFor } from './grant.ts'
 import { claim, finish, withoutOldRuns } from './jobs.ts'
+import { applyMove } from './moves.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
 import {
   advance,
@@ -65,6 +66,7 @@ type RolloutAction = Exclude<
       | 'reclaim'
       | 'assign'
       | 'record-data'
+      | 'move'
       | 'claim'
       | 'finish'
   }
@@ -114,6 +116,8 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
     case 'reconfigure':
     case 'close-epoch':
       return []
+    case 'move':
+      return rollouts.filter(({ layer, phase }) => action.apps.includes(layer) && !isOver(phase))
     case 'claim':
     case 'finish':
       return action.job === PRE_DEPLOY ? rollouts.filter(({ layer }) => layer === action.app) : []
@@ -153,6 +157,8 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return assign(ledger, action)
     case 'record-data':
       return recordData(ledger, action)
+    case 'move':
+      return applyMove(ledger, action, plans)
     case 'claim':
     case 'finish':
       return changeJob(ledger, action, rollouts[0]?.plan)
@@ -269,7 +275,8 @@ function changeJob(
 function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
   const plans = plansStartedBy(action)
-  if (type !== 'grant' && type !== 'claim' && type !== 'record-data' && plans.length === 0) return undefined
+  const grows = ['grant', 'claim', 'record-data'].includes(type) || (type === 'move' && action.step === 'begin')
+  if (!grows && plans.length === 0) return undefined
   const limit =
     type === 'grant' || (type === 'claim' && action.job === PRE_DEPLOY)
       ? MAX_BYTES_TO_GRANT

@@ -34,7 +34,7 @@ import { completed, held, rolledBack } from './target.ts'
 // Advances a rollout as hosts report results. In this file, `progressAt` is the time of the action being applied.
 
 /** The maximum stored length of a host's failure reason, in characters. */
-const MAX_DETAIL = 512
+export const MAX_DETAIL = 512
 
 /** Moves the rollout to its next phase if the current phase is complete. */
 export function advance(app: AppState, plan: Plan): AppState {
@@ -52,11 +52,13 @@ export function nextStage(app: AppState, plan: Plan): AppState {
   if (!isLastStage(app, plan))
     return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
   // Fail the rollout if no host succeeded. Marking the rollout done would stop the app on its old hosts, or let hosts
-  // update later without preDeploy having run, or let a stack deploy go on without the app or out of order.
+  // update later without preDeploy having run, or let a stack deploy go on without the app or out of order. A host
+  // that was to take over data may also have been skipped.
   const isNeededByStack = app.step === 'waiting' || (app.step !== undefined && !isUndeployment(plan.version))
   const needsHost =
     (plan.placement !== undefined && plan.previous !== null) || awaitsPreDeploy(app, plan) || isNeededByStack
-  if (needsHost && countSettled(app).ok === 0) {
+  const leavesData = plan.moves?.some(({ from }) => app.assignment?.includes(from) !== false) === true
+  if (leavesData || (needsHost && countSettled(app).ok === 0)) {
     return giveUpWithoutPause({ ...going, phase: 'rolling' }, plan, { code: 'no-host', detail: '' })
   }
   const { placement, assignment } = app

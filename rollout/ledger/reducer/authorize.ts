@@ -50,6 +50,12 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
       return action.seat === undefined || action.seat === asker.node || asker.isAbsent(action.seat)
         ? undefined
         : 'a member may not act as the replacement for a host that is still alive'
+    case 'move': {
+      if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
+      const { step, from, to, failure } = action
+      const allowed = step === 'commit' ? to : step === 'begin' || failure !== undefined ? from : asker.node
+      return allowed === asker.node ? undefined : 'a member may take only its own part in a move'
+    }
     case 'stack-step':
     case 'soaked':
     case 'stall':

@@ -272,6 +272,16 @@ export interface DataRecord {
   readonly hosts: readonly DataHost[]
 }
 
+/** The moves of an app with its data. Apps that share a volume move together, under one id. */
+export interface Moves {
+  /** The id of the newest move. */
+  readonly last: number
+  /** Set while that move is neither committed nor cancelled. */
+  readonly current?: { readonly from: NodeId; readonly to: NodeId } | undefined
+  /** The hosts that got the app by a move, and the id of that move. */
+  readonly arrived: readonly { readonly node: NodeId; readonly id: number }[]
+}
+
 /**
  * The ledger's state for one app, or one layer declared in fleetd.yaml, including its newest rollout. The phase is
  * `idle` once that rollout has moved into `history`.
@@ -316,6 +326,8 @@ export interface App extends Progress {
   readonly jobsAfter?: number | undefined
   /** Absent until a host has reported data. */
   readonly data?: DataRecord | undefined
+  /** Absent until the app's data has first begun to move. */
+  readonly moves?: Moves | undefined
   /** The app's recent generations, oldest first. */
   readonly history: readonly HistoryEntry[]
 }

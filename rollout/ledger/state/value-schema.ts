@@ -193,6 +193,13 @@ const app = z
     jobs: z.array(job).max(MAX_JOBS).optional(),
     jobsAfter: count.optional(),
     data: dataRecord.optional(),
+    moves: z
+      .looseObject({
+        last: count,
+        current: z.looseObject({ from: node, to: node }).optional(),
+        arrived: z.array(z.looseObject({ node, id: count })).max(2 * LIMITS.replicas),
+      })
+      .optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),
   })
   .refine(

@@ -210,6 +210,21 @@ export type LedgerAction =
       readonly to: DataRecord
       readonly pins?: Placement | undefined
     }
+  /**
+   * The old host begins a move, and the new host commits it once it has the data. `name` is the new host's. Any host
+   * of the group may cancel it. With `failure`, the old host also fails the rollout that has asked for it.
+   */
+  | {
+      readonly type: 'move'
+      readonly step: 'begin' | 'commit' | 'cancel'
+      readonly id: number
+      readonly apps: readonly string[]
+      readonly from: NodeId
+      readonly to: NodeId
+      readonly name?: string | undefined
+      readonly failure?: string | undefined
+      readonly now: Millis
+    }
   /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
   | (OfRun & InRoster & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
   /** Records the end of a job run. Proposed by the run's host, or by a voter if that host is gone. */

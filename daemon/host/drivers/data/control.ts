@@ -9,6 +9,16 @@ export const dataHoldSchema = z.object({
   reason: z.string(),
   /** The release that the data is meant for. Its start ends the hold. */
   until: fields.digest.optional(),
+  /** The move that has stopped the app. `paths` are the FLEET_DATA of each of `apps`, and then their volumes. */
+  move: z
+    .object({
+      id: fields.counter,
+      apps: z.array(fields.label),
+      from: fields.nodeId,
+      to: fields.nodeId,
+      paths: z.array(z.string()),
+    })
+    .optional(),
 })
 export type DataHold = z.infer<typeof dataHoldSchema>
 

@@ -1,0 +1,230 @@
+// Moves apps off this host with their data, when a plan asks for that or the host leaves, and ends interrupted moves.
+import { existsSync } from 'node:fs'
+import { rename } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { backoffMs, FleetError, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { isMoveUnderWay, movesWithData } from '../../../rollout/index.ts'
+import { exclusively } from '../../base/serial-queue.ts'
+import { pause } from '../../base/time-limit.ts'
+import type { DataHold } from '../../host/drivers/index.ts'
+import { makeDirectory } from '../capture.ts'
+import type { Move, PlannedMove } from '../context.ts'
+import { type DataSet, usesOf, workRoot } from '../data-set.ts'
+import { unlessStalled } from '../operations.ts'
+import type { DataParts } from '../parts.ts'
+import { newAside } from '../restore/incoming.ts'
+import { isRenamed } from '../restore/swap.ts'
+import { Sending } from './send.ts'
+
+const RETRY_MS = { first: 1_000, last: 15_000 }
+/** How long a leaving host repeats a move that fails. A plan has its `deadline`. */
+const PATIENCE_MS = 60_000
+/** How long a leaving host waits for another that can take its data, as one that has just joined or restarted. */
+const NO_HOST_MS = 3_000
+const POLL_MS = 200
+
+/** Another attempt would end in the same way. */
+const isFinal = ({ code }: FleetError): boolean => ['refused', 'no-space', 'unauthorized'].includes(code)
+
+const namesOf = ({ writers }: DataSet): string[] => writers.map(({ name }) => name)
+
+export class Departures {
+  /** By the name of each app that is being moved. */
+  private readonly sending = new Map<string, Move>()
+  /** The plans that are being followed, by the first app of their data. */
+  private readonly followed = new Map<string, { readonly plan: string; readonly stop: AbortController }>()
+  /** How many callers of `evacuate` are waiting. */
+  private evacuations = 0
+
+  constructor(private readonly parts: DataParts) {}
+
+  get isEvacuating(): boolean {
+    return this.evacuations > 0
+  }
+
+  isSending(app: string, id: number): boolean {
+    return this.sending.get(app)?.id === id
+  }
+
+  /** Starts the moves that plans ask of this host, and stops those that they no longer do. */
+  followPlans(): void {
+    const { context, sets, operations } = this.parts
+    const wanted = context.moves.planned().filter(({ plan }) => this.consentsTo(plan.id))
+    for (const { plan, stop } of this.followed.values())
+      if (!wanted.some(each => each.plan.id === plan)) stop.abort(new FleetError('conflict', 'its rollout has stopped'))
+    for (const planned of wanted) {
+      const set = sets.recent().find(each => namesOf(each).includes(planned.plan.body.layer))
+      const key = set && namesOf(set)[0]
+      if (key === undefined || this.followed.has(key) || set!.writers.some(({ control }) => control.heldFor()?.move))
+        continue
+      const stop = new AbortController()
+      this.followed.set(key, { plan: planned.plan.id, stop })
+      const signal = AbortSignal.any([stop.signal, context.signal])
+      void operations.own(this.follow(planned, set!, signal)).finally(() => this.followed.delete(key))
+    }
+  }
+
+  /** The apps that leave this host only with their data. */
+  withData(): string[] {
+    return this.setsToEvacuate().flatMap(namesOf)
+  }
+
+  /** Moves all data that another host can take. Returns the apps that stay. Throws if a move keeps failing. */
+  async evacuate(outer: AbortSignal): Promise<string[]> {
+    const signal = AbortSignal.any([outer, this.parts.context.signal])
+    const staying: string[] = []
+    const next = (): DataSet | undefined => this.setsToEvacuate().find(set => !staying.includes(namesOf(set)[0]!))
+    this.evacuations++
+    try {
+      await exclusively(`${workRoot(this.parts.context)} evacuation`, async () => {
+        for (let set = next(); set !== undefined; set = next())
+          if (!(await this.evacuateSet(set, signal))) staying.push(...namesOf(set))
+      })
+      return staying
+    } finally {
+      this.evacuations--
+    }
+  }
+
+  /** Finds out how the move that holds an app has ended, and starts the app again or puts its data aside. */
+  async settle(app: string, { paths, ...move }: NonNullable<DataHold['move']>, signal: AbortSignal): Promise<boolean> {
+    const { moves, drivers } = this.parts.context
+    if ((moves.app(app).moves?.last ?? 0) < move.id) await moves.read(signal)
+    // Of the commit and the cancellation, the ledger takes only one.
+    while (isMoveUnderWay(moves.app(app), move)) {
+      await moves.propose({ ...move, step: 'cancel' }, signal)
+      await moves.read(signal)
+    }
+    const hasMoved = moves.app(app).moves?.arrived.some(({ id }) => id === move.id) === true
+    const driver = drivers.get(app)
+    if (driver?.dataControl?.heldFor()?.move?.id !== move.id) return hasMoved
+    if (hasMoved) await this.putAside(move, paths)
+    const belongsHere = moves.app(app).undeployedFrom === null && (await moves.isPlacedNow(app, move.from))
+    if (belongsHere || driver.current().digest === undefined) await driver.dataControl.release()
+    return hasMoved
+  }
+
+  private consentsTo(plan: PlannedMove['plan']['id']): boolean {
+    try {
+      this.parts.context.assertConsent(plan)
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  private setsToEvacuate(): DataSet[] {
+    const { context, sets } = this.parts
+    const isBound = ({ name, driver }: DataSet['lead']): boolean =>
+      driver.data?.report() !== undefined && movesWithData(context.moves.app(name), context.network.self)
+    const bound = sets.recent().filter(({ writers }) => writers.some(isBound))
+    return [...new Map(bound.map(set => [namesOf(set)[0], set])).values()]
+  }
+
+  private async follow({ plan, to }: PlannedMove, set: DataSet, signal: AbortSignal): Promise<void> {
+    const { context } = this.parts
+    const { layer, deadline, group } = plan.body
+    try {
+      context.moves.assertMayMove(plan, usesOf({ ...set, apps: set.writers }, group))
+      await this.persist(deadline, signal, () => this.attempt(layer, to, plan.signers.join(' '), signal))
+    } catch (error) {
+      const failure = `cannot move its data: ${toFleetError(error).message}`.slice(0, LIMITS.reason)
+      const move = { id: 0, apps: namesOf(set), from: context.network.self, to }
+      if (!signal.aborted)
+        await context.moves.propose({ ...move, step: 'cancel', failure }, signal).catch(() => undefined)
+    }
+    // The plan's end may reach this host a moment after the answer.
+    await pause(RETRY_MS.first, signal)
+  }
+
+  /** Returns false if no host can take the set. */
+  private async evacuateSet(set: DataSet, signal: AbortSignal): Promise<boolean> {
+    const { moves, host } = this.parts.context
+    if (set.writers.some(({ image }) => moves.writesToHost(host.manifestOf(image)))) return false
+    const [apps, unfit, began] = [namesOf(set), [] as NodeId[], performance.now()]
+    let last: FleetError | undefined
+    for (;;) {
+      signal.throwIfAborted()
+      const to = await moves.destinationFor(apps, unfit)
+      if (to === undefined && last !== undefined)
+        throw new FleetError(last.code, `cannot move ${apps.join(', ')} to another host: ${last.message}`)
+      if (to === undefined && performance.now() - began > NO_HOST_MS) return false
+      if (to === undefined) await pause(POLL_MS, signal)
+      else
+        try {
+          await this.persist(PATIENCE_MS, signal, () => this.attempt(apps[0]!, to, undefined, signal))
+          return true
+        } catch (error) {
+          last = toFleetError(error)
+          unfit.push(to)
+        }
+    }
+  }
+
+  /** Repeats `work` until it succeeds, or has been failing for `patienceMs`. */
+  private async persist(patienceMs: number, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+    for (let retries = 0, since: number | undefined; ; await pause(backoffMs(RETRY_MS, retries++), signal)) {
+      signal.throwIfAborted()
+      try {
+        return await work()
+      } catch (error) {
+        since ??= performance.now()
+        if (isFinal(toFleetError(error)) || performance.now() - since > patienceMs) throw error
+      }
+    }
+  }
+
+  private async attempt(app: string, to: NodeId, by: string | undefined, stop: AbortSignal): Promise<void> {
+    const { context, onSet } = this.parts
+    const { moves, node, network } = context
+    await moves.read(stop)
+    // An earlier attempt may have been committed after all.
+    if (!(await moves.isPlacedNow(app, network.self))) return
+    await onSet(app, async (set, operation) => {
+      const apps = namesOf(set)
+      const id = 1 + Math.max(...apps.map(name => moves.app(name).moves?.last ?? 0))
+      const move = { id, apps, from: network.self, to }
+      const note = (text: string): void => node.audit.note({ kind: 'data', subject: app, text, ...(by && { by }) })
+      const what = `${apps.join(', ')} to ${node.directory.find(to)?.name ?? to}`
+      const signal = AbortSignal.any([operation.signal, stop])
+      for (const name of apps) this.sending.set(name, move)
+      try {
+        const failure = await unlessStalled({ ...operation, signal }, 'the other host', each =>
+          new Sending(this.parts, set, move).run(each),
+        ).catch(toFleetError)
+        let hasMoved = false
+        for (const { name, control } of set.writers) {
+          const held = control.heldFor()?.move
+          if (held !== undefined) hasMoved = await this.settle(name, held, context.signal)
+        }
+        if (hasMoved) return note(`moved ${what}`)
+        const error = failure ?? new FleetError('conflict', 'the move was cancelled')
+        node.log.warn({ layer: app }, `cannot move ${what}: ${error.message}`)
+        note(`cannot move ${what}: ${error.message}`.slice(0, LIMITS.reason))
+        await moves.propose({ ...move, step: 'cancel' }, context.signal).catch(() => undefined)
+        throw error
+      } finally {
+        for (const name of apps) this.sending.delete(name)
+      }
+    })
+  }
+
+  /** Data on a disk of its own stays in place. The ledger no longer counts it as the app's. */
+  private async putAside({ apps }: Move, paths: readonly string[]): Promise<void> {
+    const { context } = this.parts
+    const root = await makeDirectory(workRoot(context))
+    let aside: string | undefined
+    for (const [at, path] of paths.entries()) {
+      if (!existsSync(path) || !(await isRenamed({ from: root, to: path }))) continue
+      aside ??= await makeDirectory(await newAside(context, apps[0]!))
+      const parent = await makeDirectory(join(aside, at < apps.length ? 'apps' : 'volumes'))
+      await rename(path, join(parent, apps[at] ?? basename(path)))
+    }
+    if (aside === undefined) return
+    for (const app of apps) await context.drivers.get(app)?.dataControl?.replaced()
+    context.node.log.info(
+      { layer: apps[0] },
+      `the data of ${apps.join(', ')} has moved; a copy stays in ${aside} for a week`,
+    )
+  }
+}

@@ -1,0 +1,110 @@
+// Records the move of apps and their data to another host. The commit is the one instant at which the owner changes (D3).
+import type { NodeId, Plan } from '../../../protocol/index.ts'
+import { isWrittenOff } from '../rules/exclusions.ts'
+import { refuse } from '../rules/refusal.ts'
+import { activePhase, isForward, isOver } from '../rules/stages.ts'
+import { coversHost } from '../state/state.ts'
+import type { ActionOf, App, AppLedger, AppState, Moves, PlanLookup, Refusal } from '../state/value.ts'
+import { stateOf, withState } from './app.ts'
+import { MAX_DATA_HOSTS } from './data.ts'
+import { lastCompleted } from './history.ts'
+import { giveUpWithoutPause, MAX_DETAIL, unstalled } from './progress.ts'
+
+type Move = ActionOf<'move'>
+type Hosts = Pick<Move, 'from' | 'to'>
+
+/** Returns the plan of an app's rollout, if that is going forward and asks for this move. */
+export function planOfMove(app: App, plans: PlanLookup, { from, to }: Hosts): Plan | undefined {
+  const plan = isForward(activePhase(app)) ? plans(app.plan!)?.body : undefined
+  return plan?.moves?.some(move => move.from === from && move.to === to) ? plan : undefined
+}
+
+export const isMoveUnderWay = ({ moves }: App, { id, from, to }: Hosts & Pick<Move, 'id'>): boolean =>
+  moves?.last === id && moves.current?.from === from && moves.current.to === to
+
+export function applyMove(ledger: AppLedger, action: Move, plans: PlanLookup): AppLedger | Refusal {
+  const { step, id, from, to, now } = action
+  const apps = action.apps.map(layer => stateOf(ledger, layer))
+  const open = apps.filter(app => isMoveUnderWay(app, action))
+  const update = (some: readonly AppState[], change: (app: AppState, plan: Plan | undefined) => AppState): AppLedger =>
+    some.reduce((next, { layer }) => {
+      const app = stateOf(next, layer)
+      const plan = planOfMove(app, plans, action)
+      return withState(next, change(plan ? { ...unstalled(app, plan), progressAt: now } : app, plan))
+    }, ledger)
+
+  if (step === 'cancel') {
+    const isAskedFor = (app: AppState): boolean => action.failure !== undefined && isPlanned(app, action, plans)
+    const affected = apps.filter(app => open.includes(app) || isAskedFor(app))
+    if (affected.length === 0) return refuse('unchanged', 'the move has already ended')
+    return update(affected, (app, plan) => cancelled(app, plan, action))
+  }
+  if (step === 'begin' && open.length === apps.length) return refuse('unchanged', 'the move has already begun')
+  // Ids only grow, so a request that was delayed cannot revive a move that has ended.
+  const isStale = step === 'begin' ? apps.some(({ moves }) => id <= (moves?.last ?? 0)) : open.length < apps.length
+  if (isStale) return refuse('stale', 'the move has already ended')
+  const obstacle = obstacleTo(ledger, apps, action, plans)
+  if (obstacle !== undefined) return refuse('conflict', obstacle)
+  if (step === 'commit') return update(apps, (app, plan) => committed(app, plan, action))
+  return update(apps, app => ({ ...app, moves: { arrived: [], ...app.moves, last: id, current: { from, to } } }))
+}
+
+const isPlanned = (app: AppState, move: Move, plans: PlanLookup): boolean =>
+  planOfMove(app, plans, move) !== undefined && app.assignment?.includes(move.from) !== false
+
+function obstacleTo(ledger: AppLedger, apps: readonly AppState[], move: Move, plans: PlanLookup): string | undefined {
+  const { from, to } = move
+  if (from === to || isWrittenOff(ledger, to) || ledger.permits.some(each => each.node === to && coversHost(each)))
+    return 'the new host is out of service or written off'
+  const hasPlan = apps.some(app => isPlanned(app, move, plans))
+  for (const app of apps) {
+    const { layer, placement, assignment } = app
+    const isMovable = assignment === null ? hasPlan : assignment.includes(from) && !assignment.includes(to)
+    if (app.target === null || placement === null || !isMovable) return `the placement of ${layer} does not allow it`
+    if (app.moves?.current !== undefined && !isMoveUnderWay(app, move)) return `another move of ${layer} is under way`
+    const isUpdating =
+      ledger.permits.some(permit => permit.node === from && permit.app === layer) ||
+      (!isOver(app.phase) && plans(app.plan!)!.body.roster.includes(from))
+    if (isUpdating) return `a rollout of ${layer} is under way`
+  }
+  return undefined
+}
+
+const ended = ({ current: _, ...moves }: Moves): Moves => moves
+
+function cancelled(app: AppState, plan: Plan | undefined, move: Move): AppState {
+  const after = isMoveUnderWay(app, move) ? { ...app, moves: ended(app.moves!) } : app
+  if (plan === undefined || move.failure === undefined) return after
+  const detail = [...move.failure].slice(0, MAX_DETAIL).join('')
+  return giveUpWithoutPause(after, plan, { code: 'host-failed', node: move.from, detail })
+}
+
+function committed(app: AppState, plan: Plan | undefined, { id, from, to, name = '' }: Move): AppState {
+  const holders = (app.data?.hosts ?? []).filter(({ node }) => node !== to)
+  const assignment = (app.assignment ?? hostsWithoutAssignment(app, plan, from))
+    .filter(node => node !== from && node !== to)
+    .concat(to)
+    .sort()
+  const hosts = holders.map(host => (host.node === from ? { ...host, node: to, name } : host))
+  const arrived = app.moves!.arrived.filter(({ node }) => node !== to && assignment.includes(node))
+  const isListed = hosts.some(({ node }) => node === to)
+  return {
+    ...app,
+    assignment,
+    data: {
+      generation: lastCompleted(app),
+      ...app.data,
+      hosts: isListed ? hosts : [...hosts, { node: to, name, hidden: true as const }].slice(0, MAX_DATA_HOSTS),
+    },
+    moves: { ...ended(app.moves!), arrived: [...arrived, { node: to, id }] },
+  }
+}
+
+/** An app without `replicas` gets an assignment until its plan is done, since its old placement would exclude the new host. */
+function hostsWithoutAssignment({ data }: AppState, plan: Plan | undefined, from: NodeId): NodeId[] {
+  const moves = plan?.moves ?? []
+  const staying = plan?.roster.filter(node => !moves.some(({ to }) => to === node)) ?? []
+  return [
+    ...new Set([from, ...staying, ...moves.map(move => move.from), ...(data?.hosts ?? []).map(({ node }) => node)]),
+  ]
+}

@@ -1,0 +1,70 @@
+// Decides when an app's data moves to another host, and to which. daemon/data/moves carries that out.
+import { capabilitiesOf, isReachable, type NodeId, type Plan } from '../../protocol/index.ts'
+import type { App } from '../ledger/state/value.ts'
+import type { ListedMember } from '../members.ts'
+import { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
+import { isPinned } from './data.ts'
+import { dataOf, type MembersView, placedHosts } from './data-hosts.ts'
+import { type PlacementView, replicaHosts } from './hosts.ts'
+
+type Placed = Pick<App, 'placement' | 'assignment'>
+
+/** Whether the voters, and all hosts that get the group's plans, know about moves. */
+export const groupMovesData = ({ value, members }: MembersView): boolean =>
+  members
+    .filter(({ id, group, status }) => value.voters.includes(id) || (group === value.group && status !== 'left'))
+    .every(member => capabilitiesOf(member).movesData)
+
+const runs = (member: ListedMember, app: string): boolean =>
+  member.layers.some(({ layer, digest }) => layer === app && digest !== null)
+
+/**
+ * Pairs each host whose data a plan would leave behind with a host that the plan adds. Undefined unless all of that data
+ * can move. `hosts` run the app once the plan is done.
+ */
+export function movesFor(view: MembersView, app: App, after: Placed, hosts: readonly ListedMember[]): Plan['moves'] {
+  if (app.target === null || app.placement === null || after.placement === null || !groupMovesData(view))
+    return undefined
+  const [before, placed] = [placedHosts(view, app), placedHosts(view, after)]
+  const holders = dataOf(view, app).hosts.filter(({ node }) => placed.stateOf(node) !== 'gone')
+  const leaving = holders.filter(({ node }) => !placed.isPlaced(node))
+  const added = hosts.filter(member => isReachable(member) && !runs(member, app.layer) && !before.isPlaced(member.id))
+  const canSend = (node: NodeId): boolean =>
+    before.isPlaced(node) && view.members.some(each => each.id === node && isReachable(each) && runs(each, app.layer))
+  if (leaving.length === 0 || leaving.length > added.length || !leaving.every(({ node }) => canSend(node)))
+    return undefined
+  return leaving.map(({ node }, at) => ({ from: node, to: added[at]!.id }))
+}
+
+/** Whether an app's replica leaves a host only together with its data. The voters move the others. */
+export const movesWithData = (app: App, node: NodeId): boolean =>
+  isPinned(app.placement) && app.assignment?.includes(node) === true
+
+/** Chooses a host for apps that share their data and must leave `from`, as the voters would for the first of them. */
+export function destinationFor(
+  view: PlacementView,
+  apps: readonly App[],
+  from: NodeId,
+  excluded: readonly NodeId[] = [],
+): NodeId | undefined {
+  const isAssigned = ({ placement, assignment }: App): boolean => placement !== null && !!assignment?.includes(from)
+  if (!apps.every(isAssigned) || !groupMovesData(view)) return undefined
+  const candidates = apps.map(app => replicaHosts(view, app, app.placement!))
+  const isFree = (host: ReplicaHost, app: App): boolean =>
+    host.matches &&
+    host.state === 'up' &&
+    host.replica === 'none' &&
+    hasRoom(host) &&
+    !app.assignment!.includes(host.node)
+  const suits = (node: NodeId): boolean =>
+    !excluded.includes(node) &&
+    candidates.every((hosts, at) => hosts.some(host => host.node === node && isFree(host, apps[at]!)))
+  const staying = apps[0]!.assignment!.filter(node => node !== from)
+  // The replicas that stay count only for their zones.
+  const hosts = candidates[0]!.flatMap(({ node, zone, ...host }): ReplicaHost[] => {
+    if (staying.includes(node)) return [{ node, zone, matches: true, state: 'up', replica: 'serving', load: 0 }]
+    return suits(node) ? [{ node, zone, ...host }] : []
+  })
+  const { assignment } = assignReplicas({ replicas: staying.length + 1, pinned: false }, staying, hosts)
+  return assignment.find(node => !staying.includes(node))
+}

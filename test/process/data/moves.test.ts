@@ -1,0 +1,110 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
+import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
+import { appView, SOON } from '../placement/support.ts'
+import { type JournalApp, journalApp } from './journal-app.ts'
+import { dataOf, deployScript, sh, succeeds } from './support.ts'
+
+const ODD_FILES = `
+mkdir -p odd/empty; cd odd
+head -c 3M /dev/urandom > random; ln random hard; ln -s /etc/passwd link; mkfifo fifo
+truncate -s 1G sparse; echo end >> sparse; echo x > "$(printf 'caf\\351')"
+chmod 2750 empty; chmod 400 random; chown 1234:5678 sparse; touch -d '2001-02-03 04:05:06.789' sparse`
+const DESCRIBE = `cd "$1/odd"; find . -printf '%p %y %m %U:%G %n %T@ %l\\n' | LC_ALL=C sort | cat -v; cksum random; [ "$(du -k sparse | cut -f1)" -lt 1000 ]`
+
+// The tests follow one app, in order.
+describe('moving an app with its data', { timeout: 120_000 }, () => {
+  let box: Sandbox
+  let hosts: [Daemon, ...Daemon[]]
+  let app: JournalApp
+  const ctl = (...args: string[]) => succeeds(hosts[0], ...args)
+  const hasData = (name: string, host: string) =>
+    expect.poll(async () => (await appView(hosts[0], name)).data?.hosts, SOON).toEqual([host])
+  beforeAll(async () => {
+    box = await sandbox()
+    hosts = await webFleet(box, 4)
+    app = await journalApp(box, hosts, 'notes')
+    expectExit(await app.deploy({ placement: { hosts: ['n1'] } }), 0)
+  }, 120_000)
+  afterAll(() => {
+    for (const h of hosts) require('node:fs').writeFileSync(`/tmp/${h.name}.log`, h.log())
+    return box.close()
+  }) //DEBUG
+
+  test('move loses no write, and keeps the old copy aside', async () => {
+    await hasData('notes', 'n1')
+    const output = await app.underLoad(() => ctl('move', 'notes', '--to', 'n2'))
+    console.log(output)
+    expect(output).toContain('notes moves with its data from n1 to n2')
+    await app.isWholeOn(2)
+    await hasData('notes', 'n2')
+    expect(existsSync(dataOf(hosts[1]!, 'notes', 'journal'))).toBe(false)
+    const [aside] = readdirSync(dataOf(hosts[1]!, '.aside'))
+    expect(readFileSync(dataOf(hosts[1]!, '.aside', aside!, 'apps/notes/journal'), 'utf8')).toContain('write-')
+    expect(await ctl('move', 'notes', '--to', 'n2')).toContain('nothing to do')
+  })
+
+  test('a deploy with a new release and another host moves the data back', async () => {
+    const run = { ...app.run, env: { ...app.run.env, RELEASE: 2 } }
+    expectExit(await app.underLoad(() => app.deploy({ run, placement: { hosts: ['n1'] } })), 0)
+    await app.isWholeOn(1)
+  })
+
+  test('if the new release fails there, the old one runs on the new host', async () => {
+    const run = { ...app.run, env: { ...app.run.env, BROKEN: 1 } }
+    const result = await app.underLoad(() => app.deploy({ run, placement: { hosts: ['n3'] }, rollout: IMPATIENT }))
+    console.log(result.stdout, result.stderr)
+    expectExit(result, 3)
+    await app.isWholeOn(3)
+    expect((await appView(hosts[0], 'notes')).data?.problem).toContain('stays on n3')
+  })
+
+  test('preDeploy runs on the data that has moved', async () => {
+    const preDeploy = 'test -s "$FLEET_DATA/journal" && touch "$FLEET_DATA/migrated"'
+    expectExit(await app.deploy({ preDeploy, placement: { replicas: 1, hosts: ['n1', 'n2'] } }), 0)
+    const [host] = await app.serving()
+    await app.isWholeOn(host!)
+    expect(existsSync(dataOf(hosts[host!]!, 'notes', 'migrated'))).toBe(true)
+  })
+
+  test.each([
+    [['--to', 'n9'], /n9/],
+    [['--to', 'n0', '--from', 'n3'], /it does not run on n3/],
+  ])('move %j is refused', async (flags, message) => {
+    const result = await hosts[0].ctl('move', 'notes', ...flags)
+    expect(result.code).not.toBe(0)
+    expect(result.stderr).toMatch(message)
+  })
+
+  test.skipIf(lacks('root'))('owners, modes, times, links, holes and names that are not UTF-8 move too', async () => {
+    expectExit(
+      await deployScript(box, hosts[0], 'odd', 'touch started', {
+        run: { command: 'exec sleep 3600', user: 'auto', env: { D: '${FLEET_DATA}' } },
+      }),
+      0,
+    )
+    await sh(`cd "$1"; ${ODD_FILES}`, dataOf(hosts[1]!, 'odd'))
+    await hasData('odd', 'n1')
+    const before = await sh(DESCRIBE, dataOf(hosts[1]!, 'odd'))
+    await ctl('move', 'odd', '--to', 'n0')
+    expect(await sh(DESCRIBE, dataOf(hosts[0], 'odd'))).toBe(before)
+  })
+
+  test('leave moves the data first', async () => {
+    const [from] = await app.serving()
+    const output = await app.underLoad(() => succeeds(hosts[from!]!, 'leave'))
+    console.log(output)
+    await app.isWholeOn(3 - from!)
+    expect(await succeeds(hosts[3 - from!]!, 'audit')).toMatch(/took over notes/)
+  })
+
+  test('leave says so if no host can take the data', async () => {
+    const [from] = await app.serving()
+    const result = await hosts[from!]!.ctl('leave')
+    expect(result.stderr).toContain("no other host can take notes; keep this host's disk")
+    expect(existsSync(join(dataOf(hosts[from!]!, 'notes'), 'journal'))).toBe(true)
+  })
+})
