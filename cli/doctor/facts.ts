@@ -9,6 +9,7 @@ import { gatherInvites } from './invites.ts'
 import { gatherSharedUsers } from './isolation.ts'
 import { gatherPrivateNetwork } from './private-network.ts'
 import { gatherReleases } from './release-facts.ts'
+import { gatherKeptData } from './snapshots.ts'
 import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
 import { gatherVoters } from './voters.ts'
@@ -76,6 +77,7 @@ export async function gather(context: Context): Promise<Facts> {
     ...releases,
     ...voters,
     rebooting: await rebootingGroups(context, voters.voters ?? []),
+    keptData: await gatherKeptData(client, members),
     ...invites,
     ...sharedUsers,
   }

@@ -36,6 +36,8 @@ export interface Facts {
   readonly promises: readonly HostPromiseView[]
   /** The apps that should be running a release. Empty if the daemon is too old to report them. */
   readonly releases: readonly ReleaseFact[]
+  /** What hosts have kept of the apps that failed over from them. */
+  readonly keptData?: readonly { readonly app: string; readonly name: string; readonly path: string }[]
   /** Images that hosts are trying to download, but that no live member has in full. */
   readonly fetches?: readonly MissingImage[]
   /** The fleet's invites. If they could not be read, `invitesError` has the reason instead. */

@@ -19,7 +19,7 @@ export const NODE: Group = {
     {
       usage: 'drain <node>',
       summary: 'Take a host out of service for maintenance until you undrain it',
-      flags: [REASON, DETACH],
+      flags: [REASON, { flags: '--with-data', help: 'first move the apps that have data to other hosts' }, DETACH],
       example: `fleetctl node drain gamma --reason "new disk"
     stops traffic to gamma and runs its drain hooks; gamma counts as down until it is undrained,
     so the command is refused if the disruption budget allows no more hosts to be down`,

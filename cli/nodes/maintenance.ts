@@ -20,6 +20,7 @@ const DEFAULT_CONSENT_TTL_MS = 24 * 60 * 60_000
 interface Options {
   readonly reason?: string
   readonly detach?: true
+  readonly withData?: true
 }
 
 /** Describes a maintenance command: the signed order to send, how to detect its completion, and what to print. */
@@ -37,9 +38,14 @@ interface Verb {
 /** Builds an action that sends the order and follows the node's progress until the order is complete. */
 const command =
   (verb: Verb) =>
-  async (context: Context, node: string, { reason = '', detach }: Options): Promise<void> => {
+  async (context: Context, node: string, { reason = '', detach, withData }: Options): Promise<void> => {
     const member = await findNode(context, node)
-    let kept = await sendNodeOrder(context, member, { act: verb.act, layer: null, reason })
+    let kept = await sendNodeOrder(context, member, {
+      act: verb.act,
+      layer: null,
+      reason,
+      ...(withData && { withData }),
+    })
     if (detach === true) return context.show(kept, () => `${member.name} ${verb.begun}`) as undefined
     const say = progressReporter(context, member)
     let seen = performance.now()

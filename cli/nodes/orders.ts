@@ -2,6 +2,7 @@ import {
   type DriftReportView,
   type MemberView,
   type Millis,
+  markCritical,
   NODE_ORDER,
   type NodeOrder,
   nodeOrderSchema,
@@ -15,13 +16,13 @@ import { assertOperator, readAuthority } from '../trust/authority.ts'
 import { loadKey } from '../trust/keys/store.ts'
 import { findNode } from './find.ts'
 
-type Request = Pick<NodeOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
+type Request = Pick<NodeOrder, 'act' | 'layer' | 'reason' | 'withData'> & { readonly ttl?: number }
 
 /** Signs an order for one node, and asks the connected daemon to deliver the order to that node. */
 export async function sendNodeOrder(
   context: Context,
   member: Pick<MemberView, 'id'>,
-  { act, layer, reason, ttl = 0 }: Request,
+  { act, layer, reason, withData, ttl = 0 }: Request,
 ): Promise<DriftReportView> {
   const operator = await loadKey(context)
   const authority = await readAuthority(context)
@@ -29,7 +30,13 @@ export async function sendNodeOrder(
   const now = Date.now() as Millis
   const until = ttl === 0 ? 0 : now + ttl
   const body = checked(nodeOrderSchema, { node: member.id, layer, act, until, reason })
-  const order = sign(NODE_ORDER, authority.fleet, now, body, [operator])
+  const order = sign(
+    NODE_ORDER,
+    authority.fleet,
+    now,
+    withData ? markCritical({ ...body, withData }, 'withData') : body,
+    [operator],
+  )
   return context.client.call('POST /v1/marks', { body: { statement: toDocument(order.bytes) } })
 }
 

@@ -8,5 +8,5 @@ export function describePlacement(placement: Placement | null): string {
   const among = hosts.length === 0 ? '' : ` among ${hosts.join(', ')}`
   const tagged = tags.length === 0 ? '' : ` with ${tags.map(pair => pair.join('=')).join(' ')}`
   if (replicas === null) return `${hosts.length === 0 ? 'every host' : `pinned to ${hosts.join(', ')}`}${tagged}`
-  return `${plural(replicas, 'replica')}${among}${tagged}, failover ${failover === null ? 'never' : `after ${span(failover)}`}`
+  return `${plural(replicas, placement.exclusive ? 'exclusive replica' : 'replica')}${among}${tagged}, failover ${failover === null ? 'never' : `after ${span(failover)}`}`
 }

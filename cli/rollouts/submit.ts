@@ -39,7 +39,8 @@ export function signPlan({ authority, key }: Signer, plan: Plan, now = Date.now(
   const critical = (['placement', 'assignment', 'preDeploy', 'restores', 'moves'] as const).filter(
     field => plan[field] !== undefined,
   )
-  const body = critical.length === 0 ? plan : markCritical(plan, ...critical)
+  const paths = [...critical, ...(plan.placement?.exclusive ? ['placement.exclusive'] : [])]
+  const body = paths.length === 0 ? plan : markCritical(plan, ...paths)
   return sign(PLAN, authority.fleet, now, body, [key])
 }
 

@@ -12,13 +12,14 @@ export interface DataLedger {
   activePlan(app: string, generation: number, signal: AbortSignal): Promise<Statement<Plan> | undefined>
   /** Whether a host has a permit for the app's present rollout. It asks the voters. */
   hasBegun(app: string, signal: AbortSignal): Promise<boolean>
-  /** Whether the app is placed on a host. With `orHasData`, it is enough that it was, and has left data there. */
+  /** Whether the app is placed on a host, or is failing over to it. With `orHasData`, it is enough that it was, and has left data there. */
   isPlaced(app: string, node: NodeId, orHasData?: true): Promise<boolean>
   /** The release that the app's hosts should run. */
   target(app: string, signal: AbortSignal): Promise<Manifest | undefined>
 }
 
-export type Move = Pick<ActionOf<'move'>, 'id' | 'apps' | 'from' | 'to'>
+export type Move = Pick<ActionOf<'move'>, 'id' | 'apps' | 'from' | 'to' | 'isFailover'>
+export type Failover = Pick<Move, 'apps' | 'from'>
 
 export interface PlannedMove {
   readonly plan: Statement<Plan>
@@ -46,6 +47,12 @@ export interface MoveLedger {
   /** Whether this host matches the app's placement. */
   matches(app: string): Promise<boolean>
   destinationFor(apps: readonly string[], excluded: readonly NodeId[]): Promise<NodeId | undefined>
+  /** The apps whose lease has expired, and that may fail over to a snapshot. */
+  expired(): string[]
+  /** Undefined unless this host is among the first `turns` that could take over. */
+  failoverOf(app: string, turns: number): Promise<Failover | undefined>
+  /** The apps that have failed over from this host. */
+  lost(): string[]
   /** Whether a release may keep data in a path of the host. */
   writesToHost(manifest: Manifest | undefined): boolean
 }

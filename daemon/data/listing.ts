@@ -70,7 +70,10 @@ export async function listData(
       .filter(each => app === undefined || each.app === app)
       .map(each => ({ ...hostOf(member), ...each })),
   )
-  return { group, repositories, activities, unreachable }
+  const kept = answers.flatMap(({ member, answer }) =>
+    answer.kept.filter(each => app === undefined || each.app === app).map(each => ({ ...hostOf(member), ...each })),
+  )
+  return { group, repositories, activities, kept, unreachable }
 }
 
 export interface Verification {

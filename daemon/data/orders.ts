@@ -207,7 +207,7 @@ export class OrderRun {
       if (loss !== undefined) throw new FleetError('refused', loss)
       await (source === null
         ? capture(context, set, operation)
-        : sources.unpack(source, this.access(), { set, target: copy, operation }))
+        : sources.unpack(source, this.access(), set, { target: copy, operation }))
       let bytes = 0
       await unlessStalled(operation, 'the client', async ({ signal, report }) => {
         for await (const piece of tarOf(app, set, copy, signal)) {

@@ -92,6 +92,10 @@ function report({ directory, log, audit }: NodeContext, group: string, action: D
       const text = `${app} is now assigned to ${namesOf(to)}, instead of ${namesOf(from)}`
       return log.info({ group, app, event: 'reassigned' }, text)
     }
+    case 'lease': {
+      const { app, node } = action
+      return log.warn({ group, app, event: 'lease-expired' }, `the lease of ${app} on ${nameOf(node)} has expired`)
+    }
     case 'stack-step': {
       const { generation, move } = action
       const text =

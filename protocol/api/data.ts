@@ -77,6 +77,8 @@ export const DATA_ROUTES = {
       group: label,
       repositories: list(repositoryViewSchema),
       activities: list(hostSchema.extend({ app: label, progress: dataProgressSchema })),
+      /** The data that hosts have kept of apps that failed over from them. It has the writes that the snapshot lacked. */
+      kept: list(hostSchema.extend({ app: z.string(), path: z.string() })),
       /** The names of the hosts that did not answer. */
       unreachable: list(z.string()),
     }),

@@ -21,6 +21,8 @@ export const nodeOrderSchema = z.object({
    * update the host expires.
    */
   until: time,
+  /** For `drain`: first moves the apps that have data. This is a critical field. */
+  withData: z.literal(true).optional(),
   reason,
 })
 export type NodeOrder = z.infer<typeof nodeOrderSchema>

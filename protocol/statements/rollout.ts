@@ -95,6 +95,10 @@ export const placementSchema = z.object({
   hosts: z.array(label).max(LIMITS.replicas),
   /** How long a host must be down before its replica is moved, in milliseconds. Null disables automatic moves. */
   failover: counter.nullable(),
+  /** The app's one replica runs only under a lease from the voters. This is a critical field. */
+  exclusive: z.literal(true).optional(),
+  /** With `exclusive`: the app moves only with its data, and fails over only to its newest snapshot. */
+  fromSnapshot: z.literal(true).optional(),
 })
 export type Placement = z.infer<typeof placementSchema>
 

@@ -39,7 +39,7 @@ export interface DutyView extends Fleet {
 }
 
 export type DutyAction = ActionOf<
-  'soaked' | 'stall' | 'skip' | 'reclaim' | 'assign' | 'record-data' | 'finish' | 'stack-step'
+  'soaked' | 'stall' | 'skip' | 'reclaim' | 'assign' | 'record-data' | 'lease' | 'finish' | 'stack-step'
 >
 
 export interface Due {

@@ -3,6 +3,7 @@ import type { ProposerOutcome } from '../ledger/paxos/messages.ts'
 import type { LedgerValue, PlanLookup } from '../ledger/state/value.ts'
 import type { Clocks, Duty, DutyEffect, Fleet } from './duty.ts'
 import { failover } from './failover.ts'
+import { leases } from './leases.ts'
 import { lostRuns } from './lost-runs.ts'
 import { reclaim } from './reclaim.ts'
 import { recordData } from './record-data.ts'
@@ -12,7 +13,17 @@ import { soak } from './soak.ts'
 import { stacks } from './stacks.ts'
 import { stall } from './stall.ts'
 
-export const GROUP_DUTIES: readonly Duty[] = [soak, stall, skip, reclaim, failover, recordData, lostRuns, stacks]
+export const GROUP_DUTIES: readonly Duty[] = [
+  soak,
+  stall,
+  skip,
+  reclaim,
+  failover,
+  leases,
+  recordData,
+  lostRuns,
+  stacks,
+]
 /** A ledger that a host keeps alone has no other hosts to lose. */
 export const LOCAL_DUTIES: readonly Duty[] = [soak, stall]
 

@@ -74,6 +74,7 @@ export {
   type HistoryEntry,
   isHostPermit,
   type JobRun,
+  type Lease,
   type LedgerAction,
   type LedgerValue,
   type Permit,

@@ -147,5 +147,5 @@ export function dataProblemOf(view: MembersView, app: App, holders: readonly Dat
   )
   return strays.length === 0
     ? undefined
-    : `${layer} stays on ${strays.map(({ name }) => name).join(', ')}, which no longer matches its placement, because its failover is never`
+    : `${layer} stays on ${strays.map(({ name }) => name).join(', ')}, which no longer matches its placement, because it has data`
 }

@@ -67,8 +67,9 @@ function withinLimit(hosts: readonly DataHost[], stateOf: PlacedHosts['stateOf']
 const oldestFirst = (a: DataReport, b: DataReport): number =>
   (a.data?.since ?? 0) - (b.data?.since ?? 0) || (a.node < b.node ? -1 : 1)
 
-/** Whether an app must stay with its data. With a failover time or no placement, its settings allow an empty start. */
-export const isPinned = (placement: Placement | null | undefined): boolean => placement?.failover === null
+/** Whether an app must stay with its data. With no placement, or a failover time and no snapshots, it may start empty. */
+export const isPinned = (placement: Placement | null | undefined): boolean =>
+  placement?.failover === null || placement?.fromSnapshot === true
 
 /** Whether an app has a failover time only by default, and has since turned out to have data. */
 export function shouldPin(app: App, plans: PlanLookup, { hosts }: DataRecord): boolean {

@@ -64,7 +64,7 @@ export function replicaHosts(
       const isServing = isUp && !replacing.has(node)
       // Keep a stateful replica assigned to a host whose fleetd was downgraded. The replica still runs there and must
       // not also start elsewhere.
-      const mayRun = capabilitiesOf(member).acceptsReleases || (placement.failover === null && assigned.has(node))
+      const mayRun = capabilitiesOf(member).acceptsReleases || (isPinned(placement) && assigned.has(node))
       return {
         node,
         zone,
@@ -138,12 +138,13 @@ function votersView(view: PlacementView, app: App, placement: Placement): Replic
 export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {
   const { placement, assignment: current } = app
   if (placement?.replicas == null || current === null) return undefined
-  const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
+  const wanted = { replicas: placement.replicas, pinned: isPinned(placement) }
   // Examine only the assigned hosts unless a replica needs a new host, because this runs twice a second.
   const own = votersView({ ...view, members: membersIn(view, current) }, app, placement)
   const hosts = isSettled(wanted, own) ? own : votersView(view, app, placement)
   const { assignment, outgoing } = assignReplicas(wanted, current, hosts)
-  const next = [...assignment, ...outgoing].sort()
+  // An exclusive app has to stop before it can start elsewhere.
+  const next = [...assignment, ...(placement.exclusive ? [] : outgoing)].sort()
   return next.join() === current.toSorted().join() ? undefined : next
 }
 
@@ -151,7 +152,7 @@ export function reassignment(view: PlacementView, app: App): NodeId[] | undefine
 export function canVacate(view: PlacementView, app: App, node: NodeId): boolean {
   const { placement, assignment } = app
   if (placement?.replicas == null || assignment === null) return false
-  const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
+  const wanted = { replicas: placement.replicas, pinned: isPinned(placement) }
   const hosts = votersView(view, app, placement).map(
     (host): ReplicaHost => (host.node === node ? { ...host, state: 'vacating' } : host),
   )

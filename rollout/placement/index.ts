@@ -3,9 +3,10 @@ export { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
 export { isPinned, type LocalData } from './data.ts'
 export { dataLossOf, dataOf, dataProblemOf, installRefusal, placedHosts, rolloutFor } from './data-hosts.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
+export { LeaseHolder, type LeaseRequest, type LeaseWish, leaseWishOf, limitsOf, MIN_LEASE_MS } from './lease.ts'
 export { type HostLabels, isArriving, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
 export { claimOf, lacksMemoryToDeploy, memoryLeft, needOf } from './memory.ts'
-export { destinationFor, groupMovesData, movesFor, movesWithData } from './moves.ts'
+export { destinationFor, failoverOf, groupMovesData, movesFor, movesWithData } from './moves.ts'
 export {
   addressesOverlap,
   blockingConflict,

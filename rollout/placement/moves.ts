@@ -1,11 +1,13 @@
 // Decides when an app's data moves to another host, and to which. daemon/data/moves carries that out.
 import { capabilitiesOf, isReachable, type NodeId, type Plan } from '../../protocol/index.ts'
+import { appsOf } from '../ledger/state/read.ts'
 import type { App } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
 import { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
 import { isPinned } from './data.ts'
 import { dataOf, type MembersView, placedHosts } from './data-hosts.ts'
 import { type PlacementView, replicaHosts } from './hosts.ts'
+import { volumePartners } from './volumes.ts'
 
 type Placed = Pick<App, 'placement' | 'assignment'>
 
@@ -67,4 +69,29 @@ export function destinationFor(
   })
   const { assignment } = assignReplicas({ replicas: staying.length + 1, pinned: false }, staying, hosts)
   return assignment.find(node => !staying.includes(node))
+}
+
+/**
+ * Returns the apps that fail over together with `app`, if their leases have expired and `node` is among the first
+ * `turns` hosts that could take them. Of apps that share a volume, only the first by name has a failover.
+ */
+export function failoverOf(
+  view: PlacementView,
+  app: App,
+  node: NodeId,
+  turns: number,
+): { readonly apps: string[]; readonly from: NodeId } | undefined {
+  const from = app.lease?.expiredOn
+  if (from === undefined || app.moves?.current !== undefined) return undefined
+  const partners = volumePartners(view, app).filter(({ hosts, isUndeployed }) => hosts.includes(from) && !isUndeployed)
+  const names = [app.layer, ...partners.map(partner => partner.app)].sort()
+  const apps = names.map(name => appsOf(view.value).find(({ layer }) => layer === name)!)
+  if (names[0] !== app.layer || !apps.every(each => each.placement?.fromSnapshot && each.lease?.expiredOn === from))
+    return undefined
+  for (const before: NodeId[] = []; before.length < turns;) {
+    const next = destinationFor(view, apps, from, before)
+    if (next === undefined || next === node) return next && { apps: names, from }
+    before.push(next)
+  }
+  return undefined
 }

@@ -7,6 +7,7 @@ import { appsOf } from '../ledger/state/read.ts'
 import { rosterIndex } from '../ledger/state/roster.ts'
 import type { App, LedgerValue } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
+import { isPinned } from './data.ts'
 import { type HostLabels, isPlaced } from './match.ts'
 
 /** A range of ports that a release is certain to bind on its host. */
@@ -94,7 +95,8 @@ export const neededByReplica = ({ requirements }: RequirementsView, app: App): R
 export const otherApps = ({ value, requirements }: RequirementsView, { layer }: App): App[] =>
   appsOf(value, requirements?.plans).filter(other => other.layer !== layer)
 
-const canMove = ({ assignment, placement }: App): boolean => assignment !== null && placement?.failover != null
+const canMove = ({ assignment, placement }: App): boolean =>
+  assignment !== null && placement !== null && !isPinned(placement)
 
 /** Whether `app` gives way to `other` on a host that cannot run both. The app with the later name moves, if it can. */
 export const yieldsTo = (app: App, other: App): boolean => !canMove(other) || other.layer < app.layer

@@ -117,14 +117,18 @@ export async function list(context: Context, app: string | undefined, flags: Dat
     listings.flatMap(each => each.activities),
     listings.flatMap(each => each.unreachable),
   ]
+  const kept = listings.flatMap(each => each.kept)
   context.show(
-    { repositories: repositories.map(({ sealedKeys: _, ...rest }) => rest), activities, unreachable },
+    { repositories: repositories.map(({ sealedKeys: _, ...rest }) => rest), activities, kept, unreachable },
     () => {
       const rows = repositories.flatMap(repository =>
         repository.snapshots.slice(name === undefined ? -1 : 0).map(snapshot => ({ repository, snapshot })),
       )
       const notes = [
         ...repositories.map(lossOf),
+        ...kept.map(
+          each => `${each.app} has failed over from ${each.name}, which keeps its newer data in ${each.path}`,
+        ),
         ...activities.map(each => `${each.app} on ${each.name}: ${describeProgress(each.progress)}`),
         ...(unreachable.length === 0 ? [] : [`${listed(unreachable)} did not answer, and may have more`]),
       ]

@@ -2,10 +2,20 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
-import { type AppView, fields, LIMITS, type Placement, type Release, settings } from '../../../protocol/index.ts'
+import {
+  type AppView,
+  capabilitiesOf,
+  FleetError,
+  fields,
+  LIMITS,
+  type Placement,
+  type Release,
+  settings,
+} from '../../../protocol/index.ts'
 import { durationAmbiguity, parseDuration } from '../../../protocol/input/duration.ts'
 import type { Context } from '../../context.ts'
 import { describePlacement } from '../../output/placement.ts'
+import { span } from '../../output/text.ts'
 import type { Host } from '../deploy/preflight.ts'
 import { oldDaemon, requireCurrentDaemon } from '../legacy/old-daemon.ts'
 
@@ -39,16 +49,31 @@ export const placementSection = z.strictObject({
     .max(LIMITS.replicas)
     .optional(),
   failover: failover.optional(),
+  exclusive: z.boolean().optional(),
 })
 
 const keepsData = ({ run }: Release): boolean =>
-  settings.volumesOf(run).length > 0 || JSON.stringify(run).includes('FLEET_DATA')
+  run.data !== undefined || settings.volumesOf(run).length > 0 || JSON.stringify(run).includes('FLEET_DATA')
 
 /** Builds a placement with defaults applied. Lists are sorted, so that reordering them does not count as a change. */
 export function placementOf(section: z.output<typeof placementSection>, release: Release, app?: AppView): Placement {
   const hasData = keepsData(release) || (app?.data !== undefined && app.data.hidden !== true)
-  const { replicas = null, tags = {}, hosts = [], failover = hasData ? null : DEFAULT_FAILOVER_MS } = section
-  return { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
+  const { tags = {}, hosts = [], failover = hasData ? null : DEFAULT_FAILOVER_MS } = section
+  const replicas = section.replicas ?? (section.exclusive ? 1 : null)
+  const placement = { replicas, tags: Object.entries(tags).sort(), hosts: [...new Set(hosts)].sort(), failover }
+  const data = settings.dataSchema.safeParse(release.run.data).data
+  if (data === undefined || failover === null || replicas !== 1)
+    return { ...placement, ...(section.exclusive && { exclusive: true }) }
+  const obstacle =
+    (data.dump !== undefined && 'data.dump') ||
+    (data.copies === 0 && 'data.copies: 0') ||
+    (section.exclusive === false && 'placement.exclusive: false')
+  if (obstacle)
+    throw new FleetError(
+      'bad-input',
+      `an app with ${obstacle} cannot fail over to a snapshot; remove that, or set placement.failover to never`,
+    )
+  return { ...placement, exclusive: true, fromSnapshot: true }
 }
 
 /** Names the deploy file's setting that selects an app's hosts, for error messages. */
@@ -59,7 +84,11 @@ export function selectorLabel(placement: Pick<Placement, 'hosts'> | null | undef
 
 export function placementLine(placement: Placement | null, release: Release): string {
   if (placement?.replicas === null) return `placement: ${describePlacement(placement)} (no failover without replicas)`
-  const note = placement?.failover != null && keepsData(release) ? ' (a failover starts without the data)' : ''
+  const every = settings.dataSchema.safeParse(release.run.data).data?.snapshots.every
+  const loss = placement?.fromSnapshot
+    ? `loses the writes since the last snapshot, which is taken every ${span(every!)}`
+    : 'starts without the data'
+  const note = placement?.failover != null && keepsData(release) ? ` (a failover ${loss})` : ''
   return `placement: ${describePlacement(placement)}${note}`
 }
 
@@ -80,6 +109,15 @@ export async function placementToSend(
 ): Promise<Placement | null | undefined> {
   if (placement === null) return (await oldDaemon(context)) === undefined ? null : undefined
   await requireCurrentDaemon(context, 'placement')
+  if (placement.exclusive) {
+    // An older daemon would leave the field out of its draft.
+    const [{ id }, { members }] = await Promise.all([
+      context.client.call('GET /v1/info'),
+      context.client.call('GET /v1/members'),
+    ])
+    if (!members.some(member => member.id === id && capabilitiesOf(member).movesData))
+      throw new FleetError('refused', 'an exclusive app needs a newer fleetd; see "fleetctl upgrade"')
+  }
   return placement
 }
 

@@ -193,13 +193,14 @@ const APPS: DeployerRoutes = {
   async 'GET /v1/data/:group'({ all, scope }, received, signal) {
     const { group } = received.params
     scope.demand({ group })
-    const { repositories, activities, unreachable } = await all['GET /v1/data/:group'](received, signal)
+    const { repositories, activities, kept, unreachable } = await all['GET /v1/data/:group'](received, signal)
     return {
       group,
       repositories: repositories.filter(({ apps, stack }) =>
         apps.every(layer => scope.allows({ group, layer, stack })),
       ),
       activities: activities.filter(({ app }) => scope.allows({ group, layer: app })),
+      kept: kept.filter(({ app }) => scope.allows({ group, layer: app })),
       unreachable,
     }
   },

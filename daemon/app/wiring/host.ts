@@ -40,6 +40,7 @@ import {
   giveUpPermit,
   type HostLock,
   type LayerSet,
+  Leases,
   openBootRecord,
   openFormerGroups,
   prepareLayerDirectories,
@@ -200,7 +201,9 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     isUpdating: app => layers.all.some(layer => layer.name === app && layer.holdsPermit()),
     onChange: health.changed,
   })
+  const leases = new Leases(node, ledger, layers.drivers)
   const factory = createLayerFactory(node, {
+    leases,
     config,
     launched: context.launched,
     layers,
@@ -313,6 +316,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
       data.start()
+      leases.start()
       ingress.start()
       drains.start()
       downtime.start(reboots.isLocked())
@@ -338,6 +342,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     async stop({ leave }) {
       downtime.stop()
       formerGroups.stop()
+      leases.stop()
       await data.stop()
       await jobs.stop()
       await releaseLayers.stop()

@@ -10,13 +10,13 @@ import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { resolved, StackData, volumeContents } from '../../host/drivers/index.ts'
 import type { Channel } from '../../network/index.ts'
 import type { RequestOf } from '../../network/rpc/define.ts'
+import { setAside } from '../aside.ts'
 import { makeDirectory } from '../capture.ts'
 import type { DataContext, Move } from '../context.ts'
 import { destinationAt, withCopier } from '../copy/copier.ts'
 import { workRoot } from '../data-set.ts'
 import type { DataParts } from '../parts.ts'
 import { REQUEST_TIMEOUT_MS } from '../repositories/wire.ts'
-import { setAside } from '../restore/incoming.ts'
 import { assertNoLink, type Replacement } from '../restore/layout.ts'
 import { isRenamed, replacedOf, swap, writeJournal } from '../restore/swap.ts'
 import { assertRoom, diskUse } from '../room.ts'
@@ -72,7 +72,7 @@ export class Arrivals {
   serve(): void {
     const { context, peers } = this.parts
     peers.serve(OFFER, (offer, from) => this.accept(offer, from).then(() => null))
-    peers.serve(POLL, (ref, from) => this.sessionOf(ref, from).move.apps.every(app => this.waiting.has(app)))
+    peers.serve(POLL, (ref, from) => this.isReady(this.sessionOf(ref, from)))
     peers.serve(COMMIT, (ref, from) => this.commit(this.sessionOf(ref, from)).then(() => null))
     context.network.acceptChannels(COPY_SERVICE, channel => {
       this.receive(channel).catch(() => channel.close({ discard: true }))
@@ -127,10 +127,51 @@ export class Arrivals {
     if (!isOpen && Date.now() - (await stat(directory)).mtimeMs > KEEP_MS) await erase(directory)
   }
 
+  private isReady({ move }: Session): boolean {
+    if (!move.apps.every(app => isMoveUnderWay(this.parts.context.moves.app(app), move)))
+      throw new FleetError('conflict', 'the move was cancelled')
+    return this.areWaiting(move.apps)
+  }
+
+  areWaiting(apps: readonly string[]): boolean {
+    return apps.every(app => this.waiting.has(app))
+  }
+
+  /** Commits a failover, whose data `fill` unpacks. */
+  async restore(
+    move: Move,
+    stack: string | null,
+    signal: AbortSignal,
+    fill: (work: string, target: string) => Promise<void>,
+  ): Promise<void> {
+    const content = { id: move.id, apps: [...move.apps], stack, volumes: [] }
+    const { mounted } = await this.releasesOf(content, signal)
+    await this.assertVacant(content)
+    await this.settle()
+    await erase(this.directoryOf(content))
+    const directory = await this.open(content)
+    await fill(directory, filesIn(directory))
+    await assertNoLink(join(filesIn(directory), 'volumes'))
+    const found = (await unlessMissing(readdir(join(filesIn(directory), 'volumes')))) ?? []
+    await this.complete(move, { ...content, volumes: found.filter(name => mounted.has(name)) })
+  }
+
+  private open(content: Content): Promise<string> {
+    const directory = this.directoryOf(content)
+    return exclusively(rootOf(this.parts.context), async () => {
+      this.hasFiles = true
+      await makeDirectory(filesIn(directory))
+      await rm(join(directory, COMPLETE), { force: true })
+      await utimes(directory, new Date(), new Date())
+      return directory
+    })
+  }
+
   private describe(app: string): string {
     const { moves, node } = this.parts.context
     const session = [...this.sessions.values()].find(({ move }) => move.apps.includes(app))
     const from = node.directory.find(moves.app(app).moves!.current!.from)?.name ?? 'another host'
+    if (moves.app(app).moves!.current!.isFailover) return `restoring the newest snapshot of ${from}`
     const amount = session && `, ${Math.floor(session.bytes / MIB)} of ${Math.ceil(session.totalBytes / MIB)} MiB`
     return `copying its data from ${from}${amount ?? ''}`
   }
@@ -160,12 +201,7 @@ export class Arrivals {
     const earlier = this.sessions.get(app)
     earlier?.stop.abort(new FleetError('conflict', 'another move has begun'))
     await earlier?.copying
-    await exclusively(rootOf(context), async () => {
-      this.hasFiles = true
-      await makeDirectory(filesIn(directory))
-      await rm(join(directory, COMPLETE), { force: true })
-      await utimes(directory, new Date(), new Date())
-    })
+    await this.open(content)
     await assertRoom(context, directory, bytes - (await diskUse(directory, signal)))
     const stop = new AbortController()
     const silence = setTimeout(() => {
@@ -176,25 +212,37 @@ export class Arrivals {
   }
 
   /** The old host is trusted with the data of its own apps, and with nothing else. */
-  private async assertAllowed(move: Move, { stack, volumes }: Content, signal: AbortSignal): Promise<void> {
-    const { moves, ledger, node } = this.parts.context
-    const [uses, mounted] = [[] as Use[], new Set<unknown>()]
-    for (const app of move.apps) {
+  private async assertAllowed(move: Move, content: Content, signal: AbortSignal): Promise<void> {
+    const { moves } = this.parts.context
+    for (const app of move.apps)
       if (!isMoveUnderWay(moves.app(app), move) || !(await moves.isPlacedNow(app, move.from)))
         throw new FleetError('conflict', `the ledger lists no such move of ${app}`)
-      const manifest = await ledger.target(app, signal)
-      if (manifest?.release === undefined) throw new FleetError('unavailable', `it cannot get the release of ${app}`)
-      const { run } = manifest.release
-      if ((run.stack ?? null) !== stack) throw new FleetError('refused', `${app} is not in that stack`)
-      for (const name of Array.isArray(run.sharedVolumes) ? run.sharedVolumes : []) mounted.add(name)
-      uses.push({ ...useOf(manifest), layer: app, group: node.labels().group })
-    }
-    if (!volumes.every(name => stack !== null && mounted.has(name) && /^\w[\w.-]*$/.test(name)))
+    const { uses, mounted } = await this.releasesOf(content, signal)
+    if (!content.volumes.every(name => mounted.has(name)))
       throw new FleetError('refused', "the move lists a volume that the apps' releases do not mount")
     const plan = moves.planOf(move)
     if (plan !== undefined) return moves.assertMayMove(plan, uses)
     for (const app of move.apps)
       if (!(await moves.matches(app))) throw new FleetError('refused', `it does not match the placement of ${app}`)
+  }
+
+  /** `mounted` has the names of the stack's volumes. */
+  private async releasesOf(
+    { apps, stack }: Content,
+    signal: AbortSignal,
+  ): Promise<{ uses: Use[]; mounted: Set<string> }> {
+    const { ledger, node } = this.parts.context
+    const [uses, mounted] = [[] as Use[], new Set<string>()]
+    for (const app of apps) {
+      const manifest = await ledger.target(app, signal)
+      if (manifest?.release === undefined) throw new FleetError('unavailable', `it cannot get the release of ${app}`)
+      const { run } = manifest.release
+      if ((run.stack ?? null) !== stack) throw new FleetError('refused', `${app} is not in that stack`)
+      for (const name of stack !== null && Array.isArray(run.sharedVolumes) ? run.sharedVolumes : [])
+        if (/^\w[\w.-]*$/.test(name)) mounted.add(name)
+      uses.push({ ...useOf(manifest), layer: app, group: node.labels().group })
+    }
+    return { uses, mounted }
   }
 
   private async assertVacant({ apps }: Content): Promise<void> {
@@ -232,12 +280,17 @@ export class Arrivals {
   }
 
   private async commit(session: Session): Promise<void> {
-    const { context } = this.parts
     const { move, content, stop, copying } = session
     if (copying === undefined || session.isCommitting) throw new FleetError('conflict', 'there is nothing to commit')
     session.isCommitting = true
     stop.abort(new FleetError('conflict', 'the move has ended'))
     await copying
+    await this.complete(move, content)
+  }
+
+  /** Makes sure that the data can be put in place, and commits. */
+  private async complete(move: Move, content: Content): Promise<void> {
+    const { context } = this.parts
     await this.assertVacant(content)
     const directory = this.directoryOf(content)
     const complete = { ...content, volumes: await this.volumesToReplace(directory, content) }

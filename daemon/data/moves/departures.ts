@@ -1,19 +1,15 @@
 // Moves apps off this host with their data, when a plan asks for that or the host leaves, and ends interrupted moves.
 import { existsSync } from 'node:fs'
-import { rename } from 'node:fs/promises'
-import { basename, join } from 'node:path'
 import { backoffMs, FleetError, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { isMoveUnderWay, movesWithData } from '../../../rollout/index.ts'
 import { exclusively } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
-import type { DataHold } from '../../host/drivers/index.ts'
-import { makeDirectory } from '../capture.ts'
+import { type DataHold, possibleStacksOf, resolved, StackData } from '../../host/drivers/index.ts'
+import { putAside } from '../aside.ts'
 import type { Move, PlannedMove } from '../context.ts'
 import { type DataSet, usesOf, workRoot } from '../data-set.ts'
 import { unlessStalled } from '../operations.ts'
 import type { DataParts } from '../parts.ts'
-import { newAside } from '../restore/incoming.ts'
-import { isRenamed } from '../restore/swap.ts'
 import { Sending } from './send.ts'
 
 const RETRY_MS = { first: 1_000, last: 15_000 }
@@ -33,6 +29,8 @@ export class Departures {
   private readonly sending = new Map<string, Move>()
   /** The plans that are being followed, by the first app of their data. */
   private readonly followed = new Map<string, { readonly plan: string; readonly stop: AbortController }>()
+  /** The apps whose data `keepLost` has had to leave in place. */
+  private readonly unmovable = new Set<string>()
   /** How many callers of `evacuate` are waiting. */
   private evacuations = 0
 
@@ -88,7 +86,7 @@ export class Departures {
 
   /** Finds out how the move that holds an app has ended, and starts the app again or puts its data aside. */
   async settle(app: string, { paths, ...move }: NonNullable<DataHold['move']>, signal: AbortSignal): Promise<boolean> {
-    const { moves, drivers } = this.parts.context
+    const { moves, drivers, node } = this.parts.context
     if ((moves.app(app).moves?.last ?? 0) < move.id) await moves.read(signal)
     // Of the commit and the cancellation, the ledger takes only one.
     while (isMoveUnderWay(moves.app(app), move)) {
@@ -98,7 +96,9 @@ export class Departures {
     const hasMoved = moves.app(app).moves?.arrived.some(({ id }) => id === move.id) === true
     const driver = drivers.get(app)
     if (driver?.dataControl?.heldFor()?.move?.id !== move.id) return hasMoved
-    if (hasMoved) await this.putAside(move, paths)
+    const aside = hasMoved ? await putAside(this.parts.context, move.apps, paths, 'for a week') : undefined
+    if (aside !== undefined)
+      node.log.info({ layer: app }, `${app} has moved; its old data stays in ${aside} for a week`)
     const belongsHere = moves.app(app).undeployedFrom === null && (await moves.isPlacedNow(app, move.from))
     if (belongsHere || driver.current().digest === undefined) await driver.dataControl.release()
     return hasMoved
@@ -209,22 +209,24 @@ export class Departures {
     })
   }
 
-  /** Data on a disk of its own stays in place. The ledger no longer counts it as the app's. */
-  private async putAside({ apps }: Move, paths: readonly string[]): Promise<void> {
-    const { context } = this.parts
-    const root = await makeDirectory(workRoot(context))
-    let aside: string | undefined
-    for (const [at, path] of paths.entries()) {
-      if (!existsSync(path) || !(await isRenamed({ from: root, to: path }))) continue
-      aside ??= await makeDirectory(await newAside(context, apps[0]!))
-      const parent = await makeDirectory(join(aside, at < apps.length ? 'apps' : 'volumes'))
-      await rename(path, join(parent, apps[at] ?? basename(path)))
-    }
-    if (aside === undefined) return
-    for (const app of apps) await context.drivers.get(app)?.dataControl?.replaced()
-    context.node.log.info(
-      { layer: apps[0] },
-      `the data of ${apps.join(', ')} has moved; a copy stays in ${aside} for a week`,
-    )
+  /** Keeps the data of an app that has failed over from this host, since it has the writes after the last snapshot. */
+  async keepLost(app: string): Promise<void> {
+    const { context, operations } = this.parts
+    const { host, drivers, node } = context
+    const path = host.dataDirectory(app)
+    if (drivers.get(app)?.current().digest !== undefined || this.unmovable.has(app) || !existsSync(path)) return
+    await operations.run([app], async () => {
+      if (!context.moves.lost().includes(app)) return
+      const stacks = possibleStacksOf(app).map(stack => StackData.beside(path, stack))
+      const volumes = stacks.flatMap(stack => stack.usedBy(app).map(name => stack.volume(name)))
+      const isInUse = (volume: string): boolean =>
+        [...drivers.values()].some(({ dataControl }) => dataControl?.volumes().includes(volume))
+      const paths = await Promise.all([path, ...volumes.filter(volume => !isInUse(volume))].map(resolved))
+      const kept = await putAside(context, [app], paths, 'until deleted')
+      if (existsSync(path)) this.unmovable.add(app)
+      const text = `${app} has failed over to another host; its newer data is kept in ${kept ?? path}`
+      node.log.warn({ layer: app, event: 'data-kept' }, text)
+      node.audit.note({ kind: 'data', subject: app, text })
+    })
   }
 }

@@ -1,13 +1,19 @@
 // Moves apps with their data between hosts. docs/internals/moves.md describes the steps.
-import { isReachable, toFleetError } from '../../../protocol/index.ts'
+import { isReachable, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import { everySeconds } from '../../base/every.ts'
+import type { Move } from '../context.ts'
 import type { DataParts } from '../parts.ts'
 import { Arrivals } from './arrivals.ts'
 import { Departures } from './departures.ts'
+import { Failovers } from './failovers.ts'
+
+/** How long after the daemon's start the member list may be incomplete. */
+const MEMBER_LIST_SECONDS = 60
 
 export class Moves {
   readonly departures: Departures
   readonly arrivals: Arrivals
+  private readonly failovers: Failovers
   /** The chores that are running, and the last failure of each other one. */
   private readonly chores = new Map<string, string | true>()
   private cancel: (() => void) | undefined
@@ -15,6 +21,7 @@ export class Moves {
   constructor(private readonly parts: DataParts) {
     this.departures = new Departures(parts)
     this.arrivals = new Arrivals(parts, () => this.departures.isEvacuating)
+    this.failovers = new Failovers(parts, this.arrivals)
     this.arrivals.serve()
     parts.context.moves.subscribe(() => {
       this.arrivals.ledgerChanged()
@@ -33,7 +40,7 @@ export class Moves {
 
   private tick(): void {
     const { context, operations } = this.parts
-    const { moves, drivers, network, node, signal } = context
+    const { moves, drivers, signal } = context
     if (this.cancel === undefined || !moves.isKnown()) return
     this.departures.followPlans()
     if (this.arrivals.hasFiles) this.perform('put the data of a move in place', () => this.arrivals.settle())
@@ -46,13 +53,24 @@ export class Moves {
     }
     for (const move of moves.underWay()) {
       const app = move.apps[0]!
-      const isAbandoned =
-        move.from === network.self
-          ? !this.departures.isSending(app, move.id)
-          : drivers.has(app) && !isReachable(node.directory.find(move.from))
-      if (isAbandoned)
+      if (this.isAbandoned(move))
         this.perform(`cancel the move of ${app}`, () => moves.propose({ ...move, step: 'cancel' }, signal))
     }
+    for (const app of moves.expired()) this.perform(`take over ${app}`, () => this.failovers.consider(app))
+    for (const app of moves.lost()) this.perform(`put aside the data of ${app}`, () => this.departures.keepLost(app))
+  }
+
+  /** The old host ends a failover by returning. */
+  private isAbandoned({ id, apps: [app], from, to, isFailover }: Move): boolean {
+    const { network, drivers } = this.parts.context
+    if (from === network.self) return !this.departures.isSending(app!, id)
+    if (!isFailover) return drivers.has(app!) && this.isGone(from)
+    return to === network.self ? !this.failovers.isRunning(app!, id) : this.isGone(to)
+  }
+
+  private isGone(node: NodeId): boolean {
+    const member = this.parts.context.node.directory.find(node)
+    return member === undefined ? process.uptime() > MEMBER_LIST_SECONDS : !isReachable(member)
   }
 
   private perform(what: string, work: () => Promise<unknown>): void {

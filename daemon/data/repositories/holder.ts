@@ -12,6 +12,7 @@ import {
   type VerdictOnCopy,
 } from '../../../protocol/index.ts'
 import type { RequestOf, ResponseOf } from '../../network/rpc/define.ts'
+import { keptData } from '../aside.ts'
 import type { DataContext } from '../context.ts'
 import { LongRequests } from '../long-requests.ts'
 import type { Operations } from '../operations.ts'
@@ -45,7 +46,8 @@ export class Holder {
     peers.serve(OFFER, (offer, from) => this.answer(offer, from))
     peers.serve(GET_KEY, (request, from) => this.handOutKey(request, from))
     peers.serve(GET_CATALOG, id => store.get(id)?.statement?.bytes ?? null)
-    peers.serve(LIST, ({ group, app }) => ({
+    peers.serve(LIST, async ({ group, app }) => ({
+      kept: (group === context.node.labels().group ? await keptData(context) : []).slice(0, LIMITS.layers),
       held: this.of(group, app).map(({ id, catalog, hasFiles, lost }) => ({
         repository: id,
         sequence: catalog.sequence,

@@ -26,6 +26,7 @@ export const LIST = defineRpc('snapshot-list', {
     z.object({
       held: z.array(z.object({ repository: repositoryId, sequence: counter, isWhole: z.boolean() })).max(MAX_LISTED),
       activities: z.array(z.object({ app: label, progress: dataProgressSchema })).max(LIMITS.layers),
+      kept: z.array(z.object({ app: z.string().max(64), path: z.string().max(4096) })).max(LIMITS.layers),
     }),
   ),
 })

@@ -3,6 +3,7 @@ import { createReadStream, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type DataResult, type Digest, FleetError, type SnapshotSource, toFleetError } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { setAside } from '../aside.ts'
 import { type Capture, dropStaging, makeDirectory, stagingOf, withLiveCopy } from '../capture.ts'
 import { loadFrom } from '../commands.ts'
 import type { DataContext } from '../context.ts'
@@ -11,7 +12,7 @@ import type { Operation } from '../operations.ts'
 import { hasRestic } from '../restic.ts'
 import { assertRoom, diskUse } from '../room.ts'
 import { DUMP, type Snapshots, type Taken } from '../snapshots.ts'
-import { clearIncoming, incomingOf, markPrepared, setAside, unmarkPrepared, usesOfPrepared } from './incoming.ts'
+import { clearIncoming, incomingOf, markPrepared, unmarkPrepared, usesOfPrepared } from './incoming.ts'
 import { type Layout, layoutOf } from './layout.ts'
 import { isDump, type SourceAccess, type Sources } from './sources.ts'
 import {
@@ -73,7 +74,7 @@ export class Restores {
     const prepared = source.type === 'fleet' ? await usesOfPrepared(set, source) : undefined
     if (prepared !== undefined) return access.assertMayRead(prepared)
     try {
-      const uses = await this.sources.unpack(source, access, { set, target: await this.begin(set), operation })
+      const uses = await this.sources.unpack(source, access, set, { target: await this.begin(set), operation })
       if (!(await isDump(incomingOf(set)))) await layoutOf(set, incomingOf(set))
       else if (set.settings?.load === undefined)
         throw new FleetError(

@@ -41,8 +41,9 @@ export interface SourceAccess {
 }
 
 export interface Unpacking {
-  readonly set: DataSet
-  /** An empty directory below the set's `work`. */
+  /** A private directory on the data's file system. */
+  readonly work: string
+  /** An empty directory below `work`. */
   readonly target: string
   readonly operation: Operation
 }
@@ -58,22 +59,34 @@ export class Sources {
   ) {}
 
   /** Returns the apps whose data it is. Throws if the snapshot is damaged or does not fit. */
-  async unpack(source: SnapshotSource, access: SourceAccess, unpacking: Unpacking): Promise<Use[]> {
-    const { set, target, operation } = unpacking
-    const { signal } = operation
+  async unpack(
+    source: SnapshotSource,
+    access: SourceAccess,
+    set: DataSet,
+    into: Omit<Unpacking, 'work'>,
+  ): Promise<Use[]> {
+    const unpacking = { ...into, work: set.work }
+    if (source.type === 'fleet') return this.unpackFromFleet(source, access, unpacking)
+    const { signal } = into.operation
     await assertRestic(signal)
-    let uses: Use[] = []
-    if (source.type === 'fleet') uses = await this.restoreFromFleet(source, access, unpacking)
-    else {
-      const address = offsiteAddress(this.context, set, source.repository)
-      await withOffsite(this.context, { set, address, signal }, offsite =>
-        this.restore(offsite, source.snapshot, undefined, unpacking),
-      )
-    }
-    const isTrusted = access.isTrusted || source.type === 'fleet'
-    const job = { type: 'finish', path: target, notes: join(target, NOTES), isTrusted } as const
-    await withCopier(this.context, job, signal, copier => copier.pass())
+    const address = offsiteAddress(this.context, set, source.repository)
+    await withOffsite(this.context, { set, address, signal }, offsite =>
+      this.restore(offsite, source.snapshot, undefined, unpacking),
+    )
+    await this.finish(unpacking, access.isTrusted)
+    return []
+  }
+
+  async unpackFromFleet(source: FleetSource, access: SourceAccess, unpacking: Unpacking): Promise<Use[]> {
+    await assertRestic(unpacking.operation.signal)
+    const uses = await this.restoreFromFleet(source, access, unpacking)
+    await this.finish(unpacking, true)
     return uses
+  }
+
+  private async finish({ target, operation }: Unpacking, isTrusted: boolean): Promise<void> {
+    const job = { type: 'finish', path: target, notes: join(target, NOTES), isTrusted } as const
+    await withCopier(this.context, job, operation.signal, copier => copier.pass())
   }
 
   /** A copy that is fetched for this is deleted again, since its owner would not know of it. */
@@ -85,7 +98,7 @@ export class Sources {
       const bytes = repository.catalog.snapshots.find(({ id }) => id === source.snapshot)?.bytes ?? 0
       const known = { bytes, isOwn: store.isOwn(repository) }
       await repository.withClone(clone =>
-        this.restore(localRepository(clone, key, unpacking.set.work), source.snapshot, known, unpacking),
+        this.restore(localRepository(clone, key, unpacking.work), source.snapshot, known, unpacking),
       )
       return usesOfCatalog(repository.catalog)
     } finally {
@@ -98,7 +111,7 @@ export class Sources {
     from: ResticRepository,
     id: Digest,
     known: { readonly bytes: number; readonly isOwn: boolean } | undefined,
-    { set, target, operation: { signal: outer, report } }: Unpacking,
+    { work, target, operation: { signal: outer, report } }: Unpacking,
   ): Promise<void> {
     report({ step: 'reading the snapshot' })
     // The listed size counts the holes of sparse files, so it is only a guide for the progress.
@@ -108,7 +121,7 @@ export class Sources {
     const onUse = (bytes: number): void =>
       report({ step: 'unpacking the snapshot', bytes: Math.min(bytes, totalBytes), totalBytes })
     await whileThereIsRoom(this.context, { path: target, signal: outer, onUse }, signal =>
-      restoreSnapshot(from, id, { target, work: set.work, signal }),
+      restoreSnapshot(from, id, { target, work, signal }),
     )
   }
 

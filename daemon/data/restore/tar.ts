@@ -80,7 +80,7 @@ async function settleTop(top: string, replaced: string, isFleetData: boolean): P
 export async function unpackTar(
   context: DataContext,
   { app, volume, input, isTrusted }: { app: DataApp; volume: string | null; input: Readable; isTrusted: boolean },
-  { set, target, operation: { signal: outer, report } }: Unpacking,
+  { set, target, operation: { signal: outer, report } }: Omit<Unpacking, 'work'> & { readonly set: DataSet },
 ): Promise<Layout> {
   const volumes = new Map([...app.volumes].filter(([name]) => set.volumes.has(name)))
   const shared = volume === null ? undefined : volumes.get(volume)

@@ -23,7 +23,8 @@ export { canPinVolumes } from './container/volume-pins.ts'
 export type { DataControl, DataHold } from './data/control.ts'
 export { createDataOwners, type DataOwners } from './data/data-owners.ts'
 export { isBelow, readMounts, resolved, volumeContents } from './data/disk.ts'
-export { StackData } from './data/stack-data.ts'
+export { sinceBootMs } from './data/fence.ts'
+export { possibleStacksOf, StackData } from './data/stack-data.ts'
 export {
   type ActiveSettings,
   type Driver,

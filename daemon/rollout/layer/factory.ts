@@ -57,6 +57,7 @@ export interface LayerFactoryInit {
   readonly shared: EvidenceSources & { readonly services: Pick<Services, 'quiesce'> }
   readonly programHost: ProgramHost
   readonly appData: LayerInit['appData']
+  readonly leases: LayerInit['leases']
   readonly consents: Consents
   readonly hostLock: HostLock
   readonly downtime: Downtime
@@ -135,6 +136,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       evidence: createLayerEvidence(shared, entry, images.labelOf),
       dataGate: createDataGate(node, name, driver, init.programHost),
       appData: layerConfig === undefined ? init.appData : undefined,
+      leases: layerConfig === undefined ? init.leases : undefined,
       consents,
       intents,
       hostLock,

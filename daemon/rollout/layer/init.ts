@@ -7,6 +7,7 @@ import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, FollowedLedger } from '../../ledger/index.ts'
 import type { HostLock, LockMode } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
+import type { Leases } from '../placement/leases.ts'
 import type { Consents } from './consents.ts'
 import type { DataGate } from './data-gate.ts'
 import type { LayerEvidence } from './evidence.ts'
@@ -34,6 +35,7 @@ export interface LayerInit {
   readonly appData?:
     | Pick<AppData, 'planSnapshots' | 'planRestores' | 'settleMoves' | 'admit' | 'statuses' | 'problems'>
     | undefined
+  readonly leases?: Pick<Leases, 'admit'> | undefined
   readonly consents: Pick<Consents, 'current'>
   readonly intents: IntentStore
   readonly hostLock: HostLock

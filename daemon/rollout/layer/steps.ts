@@ -52,14 +52,17 @@ export function createLayerSteps(
     if (driver.current().digest === undefined) await init.appData?.settleMoves()
     if (shared.value !== undefined) await init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
   }
-  /** Holds back the first release on this host while its data is on the way. */
+  /** Holds back the first release on this host while its data is on the way, or another host has its lease. */
   const awaitData = async (image: Digest): Promise<ReplacementInput | undefined> => {
     if (driver.current().digest !== undefined) return undefined
     const onWait = (reason: string): void => progress.entered('waiting', reason)
-    return init.appData?.admit(layer, { mustBePlaced: shared.intent === null, onWait }, signal).then(
-      () => undefined,
-      error => ({ type: 'flip-failed', image, why: 'busy', reason: toFleetError(error).message }),
-    )
+    try {
+      await init.appData?.admit(layer, { mustBePlaced: shared.intent === null, onWait }, signal)
+      await init.leases?.admit(layer, onWait, signal)
+      return undefined
+    } catch (error) {
+      return { type: 'flip-failed', image, why: 'busy', reason: toFleetError(error).message }
+    }
   }
   const staging = createStaging(init, { audit, progress, saveTaintEvidence, checkData }, signal)
   const ledger = createLayerLedger(init, shared, { audit, progress }, signal)

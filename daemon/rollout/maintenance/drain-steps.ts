@@ -23,14 +23,14 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
  * `serving` is an extra field rather than a new `act`, so that an older fleetd, which ignores unknown fields, can still
  * read the file.
  */
-const servingSchema = z.object({ serving: z.literal(true) })
+const servingSchema = z.object({ serving: z.literal(true), withData: z.boolean().optional() })
 
 /** Performs the drain state machine's effects on this host's disk, services and layers. */
 export interface DrainSteps {
   /** The record of a drain in progress that was on disk at startup, or null if there was none. */
   readonly stored: DrainIntent | null
   /** Call when a host that is in service gets the permit for a drain. */
-  begin(): void
+  begin(withData: boolean): void
   persist(intent: DrainIntent | null): Promise<DrainInput | undefined>
   /** Waits for replicas to move, then withdraws the services and runs the drain hooks. */
   leave(signal: AbortSignal): Promise<DrainInput>
@@ -43,7 +43,7 @@ export interface DrainSteps {
 
 export interface DrainStepsInit {
   readonly layers: readonly Pick<Layer, 'name' | 'drain' | 'undrain'>[]
-  readonly evacuation: Pick<Evacuation, 'pending' | 'beforeDrain'>
+  readonly evacuation: Pick<Evacuation, 'pending' | 'beforeDrain' | 'moveData' | 'dataProgress'>
   /** Resolves when no client is directed to the host's services any more. */
   readonly quiesce: (signal: AbortSignal) => Promise<void>
   /** Called when the host stops serving. */
@@ -56,6 +56,7 @@ export async function openDrainSteps({ dataDir, log }: NodeContext, init: DrainS
   const record = bytes === undefined ? null : decode(bytes, LIMITS.record)
   let intent = intentSchema.parse(record)
   let isServing = servingSchema.safeParse(record).success
+  let withData = servingSchema.safeParse(record).data?.withData === true
   let waiting: AbortController | undefined
   /** Layers that are already back in service, so that a retry for the others does not restart their programs. */
   const back = new Set<string>()
@@ -66,7 +67,7 @@ export async function openDrainSteps({ dataDir, log }: NodeContext, init: DrainS
     if (next?.act !== 'leave') waiting?.abort()
     if (next === null) isServing = false
     try {
-      const encoded = encode(isServing ? { ...next, serving: true } : next)
+      const encoded = encode(isServing ? { ...next, serving: true, withData } : next)
       await enqueueWrite(() => dataDir.writeDurably(DRAIN_FILE, encoded))
       return next === null ? undefined : { type: 'persisted' }
     } catch (error) {
@@ -75,11 +76,19 @@ export async function openDrainSteps({ dataDir, log }: NodeContext, init: DrainS
     }
   }
 
+  const moveData = (signal: AbortSignal): Promise<string | undefined> =>
+    evacuation.moveData(signal).then(
+      staying => (staying.length === 0 ? undefined : `no other host can take ${staying.join(', ')}`),
+      error => toFleetError(error).message,
+    )
+
   async function leave(signal: AbortSignal): Promise<DrainInput> {
     const { token, reason } = intent!
     if (isServing) {
       waiting = new AbortController()
       const interrupted = AbortSignal.any([signal, waiting.signal])
+      const failure = withData ? await moveData(interrupted) : undefined
+      if (failure !== undefined && !interrupted.aborted) return { type: 'left', answer: 'failed', reason: failure }
       await evacuation.beforeDrain(interrupted)
       if (interrupted.aborted) return { type: 'left', answer: 'busy', reason: 'the drain was interrupted' }
       isServing = false
@@ -115,12 +124,14 @@ export async function openDrainSteps({ dataDir, log }: NodeContext, init: DrainS
     persist,
     leave,
     comeBack,
-    begin() {
-      isServing = evacuation.pending().length > 0
+    begin(movesData) {
+      withData = movesData
+      isServing = withData || evacuation.pending().length > 0
     },
     isServing: () => isServing,
     waitingFor() {
-      const apps = isServing && intent?.act === 'leave' ? evacuation.pending() : []
+      const ofData = withData ? evacuation.dataProgress().apps : []
+      const apps = isServing && intent?.act === 'leave' ? [...ofData, ...evacuation.pending()] : []
       return apps.length === 0 ? '' : `moving ${apps.join(', ')} to other hosts first`
     },
   }

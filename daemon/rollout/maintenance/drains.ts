@@ -25,7 +25,7 @@ export interface Drains {
   /** Continues a drain that was in progress before the daemon restarted. */
   start(): void
   /** Resolves once the host holds a permit and starts to drain. Throws `refused`, `conflict` or `no-quorum`. */
-  drain(reason: string, by: string, signal: AbortSignal): Promise<void>
+  drain(reason: string, by: string, signal: AbortSignal, withData?: boolean): Promise<void>
   /** Starts to return the host to service. Throws `conflict` if it is not drained. */
   undrain(by: string): void
   /** Null while the host is in service. */
@@ -126,13 +126,15 @@ export async function createDrains(context: NodeContext, init: DrainsInit): Prom
 
   return {
     start: () => input({ type: 'wake' }),
-    async drain(reason, by, signal) {
+    async drain(reason, by, signal, withData = false) {
       const { intent, asking } = machine.view()
       if (intent?.act === 'release')
         throw new FleetError(
           'conflict',
           `the host cannot be drained now: it is returning to service and is releasing permit ${intent.token}; try again`,
         )
+      if (intent !== null && withData)
+        throw new FleetError('conflict', 'the host is already drained; undrain it before you move its data')
       if (intent !== null) return input({ type: 'drain', reason, by })
       const other = asking ? 'another drain request is already in progress' : hostLock.take(HOST)
       if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; try again`)
@@ -141,7 +143,7 @@ export async function createDrains(context: NodeContext, init: DrainsInit): Prom
         const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, effects.signal)
         const { permit, answer } = await permits.take({ drain: true }, limit)
         if (permit !== undefined && permits.covers(permit)) {
-          steps.begin()
+          steps.begin(withData)
           input({ type: 'granted', permit })
           return logAndAudit(by, `the host is drained: ${reason}`, 'on')
         }

@@ -98,7 +98,8 @@ export async function createNodeOrders(
 
   const execute = async (order: Statement<NodeOrder>): Promise<void> => {
     const by = order.signers.join(' ')
-    if (order.body.act === 'drain') await drains.drain(order.body.reason, by, timeLimit(REQUEST_TIMEOUT_MS))
+    if (order.body.act === 'drain')
+      await drains.drain(order.body.reason, by, timeLimit(REQUEST_TIMEOUT_MS), order.body.withData)
     else if (order.body.act === 'undrain') drains.undrain(by)
     else if (order.body.act === 'consent') await consents.give(order.body.until, order.body.reason, by)
     else await drift.order(order)

@@ -35,6 +35,7 @@ export function createDataLedger(
       const [value, app] = [ledger.known(labels().group), stateOf(name)]
       const plan = activePlan(app)?.body
       if (value === undefined || app === undefined || directory.find(node)?.group !== value.group) return false
+      if (app.moves?.current?.isFailover && app.moves.current.to === node) return true
       if (orHasData && app.data?.hosts.some(host => host.node === node)) return true
       const placements = [...(app.target === null ? [] : [app]), ...(plan ? [placementAfter(app, plan)] : [])]
       await compileSelectors(placements.map(({ placement }) => placement?.tags ?? []))

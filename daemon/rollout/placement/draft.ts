@@ -14,11 +14,13 @@ import {
   assignReplicas,
   dataLossOf,
   dataOf,
+  groupMovesData,
   isPinned,
   isPlaced,
   isWrittenOff,
   type ListedMember,
   lacksMemoryToDeploy,
+  MIN_LEASE_MS,
   movesFor,
   NO_REQUIREMENTS,
   needsAnything,
@@ -161,13 +163,14 @@ function changeTo(
   const { need, partners, chosen } = constraints
   const isSame = isDeepStrictEqual(placement, app.placement)
   if (placement === null) return isSame && app.undeployedFrom?.placement == null ? {} : { placement }
-  const { replicas, failover } = placement
+  const { replicas } = placement
+  if (placement.exclusive) assertMayBeExclusive(view, placement)
   const perReplica = replicas === null ? NO_REQUIREMENTS : need
   // Exclude written-off hosts. A stateful replica moves off such a host only here, when an operator deploys or scales.
   const hosts = replicaHosts(view, app, placement, perReplica)
     .filter(({ node }) => !isWrittenOff(view.value, node))
     .map(host => (chosen?.includes(host.node) === false ? { ...host, matches: false } : host))
-  const wanted = { replicas: replicas ?? 1, pinned: failover === null }
+  const wanted = { replicas: replicas ?? 1, pinned: isPinned(placement) }
   // For an app's first assignment, start from the hosts that already run it, even if down, because they have its data.
   const current =
     app.assignment ??
@@ -194,6 +197,16 @@ function changeTo(
   const follows = chosen !== undefined || partners.some(partner => !areTogether(current, partner.hosts))
   const movesNow = wanted.pinned || follows || hosts.some(host => fallsShort(host) && current.includes(host.node))
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
+}
+
+function assertMayBeExclusive(view: PlacementView, { replicas, failover }: Placement): void {
+  const problem =
+    replicas !== 1
+      ? 'has one replica; it is exclusive because of placement.exclusive, or because it fails over to a snapshot'
+      : failover !== null && failover < MIN_LEASE_MS
+        ? `needs a failover time of at least ${MIN_LEASE_MS / 1000}s`
+        : !groupMovesData(view) && 'needs a newer fleetd on every host of its group; see "fleetctl upgrade"'
+  if (problem) throw new FleetError('refused', `an exclusive app ${problem}`)
 }
 
 const MAX_NAMED = 10

@@ -1,4 +1,4 @@
-import { type App, appsOf, canVacate, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { type App, appsOf, canVacate, isPinned, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { AppData } from '../../data/index.ts'
@@ -36,7 +36,7 @@ export interface Evacuation {
    * Moves the apps that leave only with their data, which has no time limit. Returns those that no host can take.
    * Throws if a move fails.
    */
-  moveData(): Promise<string[]>
+  moveData(signal?: AbortSignal): Promise<string[]>
   /** The apps that `moveData` has not moved yet, and how far it is. */
   dataProgress(): { readonly apps: string[]; readonly text: string }
   /** Like `beforeLeave`, for a host whose disk is about to be deleted. It waits until all data that can move has moved. */
@@ -68,9 +68,7 @@ export function createEvacuation(
   let leaving = new AbortController()
   const statusOf = ({ layer }: App) => init.layers.find(({ name }) => name === layer)?.status()
   const movableIn = (value: LedgerValue): App[] =>
-    appsOf(value).filter(
-      app => app.assignment !== null && app.placement?.failover != null && statusOf(app)?.digest != null,
-    )
+    appsOf(value).filter(app => app.assignment !== null && !isPinned(app.placement) && statusOf(app)?.digest != null)
 
   function pending(): string[] {
     const value = init.value()
@@ -129,8 +127,8 @@ export function createEvacuation(
     if (await untilMoved(timeLimit(LEAVE_TIMEOUT_MS))) announce(undefined)
   }
 
-  async function moveData(): Promise<string[]> {
-    const staying = await init.data().departures.evacuate(leaving.signal)
+  async function moveData(signal = leaving.signal): Promise<string[]> {
+    const staying = await init.data().departures.evacuate(signal)
     if (staying.length > 0)
       log.warn({ apps: staying }, `no other host can take ${staying.join(', ')}; the data stays here`)
     return staying

@@ -5,6 +5,7 @@ import {
   appState,
   appsOf,
   destinationFor,
+  failoverOf,
   genesis,
   isForward,
   isOver,
@@ -12,6 +13,7 @@ import {
   isPlaced,
   type LedgerValue,
   matchesPlacement,
+  type PlacementView,
   planOfMove,
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
@@ -39,6 +41,14 @@ export function createMoveLedger(
     await compileSelectors([app(name).placement?.tags ?? []])
     return app(name)
   }
+  const namesOf = (test: (app: App) => boolean): string[] =>
+    appsOf(value())
+      .filter(test)
+      .map(({ layer }) => layer)
+  const view = async (): Promise<PlacementView> => {
+    await requirements.load(value())
+    return { value: value(), members: directory.all(), labelsOf, requirements, plans, now: now(), watchingSince: now() }
+  }
   return {
     app,
     isKnown: () => known() !== undefined,
@@ -59,9 +69,7 @@ export function createMoveLedger(
     },
     underWay: () =>
       appsOf(value()).flatMap(({ layer, moves }) =>
-        moves?.current === undefined
-          ? []
-          : { id: moves.last, from: moves.current.from, to: moves.current.to, apps: [layer] },
+        moves?.current === undefined ? [] : { id: moves.last, ...moves.current, apps: [layer] },
       ),
     planned: () =>
       appsOf(value())
@@ -89,18 +97,11 @@ export function createMoveLedger(
       const [{ placement }, member] = [await compiled(name), directory.find(self)]
       return placement !== null && member !== undefined && matchesPlacement(placement, labelsOf(member))
     },
-    async destinationFor(apps, excluded) {
-      await requirements.load(value())
-      const view = {
-        value: value(),
-        members: directory.all(),
-        labelsOf,
-        requirements,
-        plans,
-        now: now(),
-        watchingSince: now(),
-      }
-      return destinationFor(view, apps.map(app), self, excluded)
-    },
+    destinationFor: async (apps, excluded) => destinationFor(await view(), apps.map(app), self, excluded),
+    failoverOf: async (name, turns) => failoverOf(await view(), app(name), self, turns),
+    expired: () =>
+      namesOf(({ placement, lease }) => placement?.fromSnapshot === true && lease?.expiredOn !== undefined),
+    lost: () =>
+      namesOf(({ moves, assignment }) => moves?.lost?.includes(self) === true && assignment?.includes(self) === false),
   }
 }

@@ -118,15 +118,19 @@ const JOB: Notes = {
 
 const PLACEMENT: Notes = {
   replicas: {
-    text: 'How many hosts run the app, spread over zones. A host runs at most one replica. `1` is not a lock: two copies can run during a move or a partition.',
+    text: 'How many hosts run the app, spread over zones. A host runs at most one replica. Without `exclusive`, `1` is not a lock: two copies can run during a move or a partition.',
     default: 'every host that matches',
   },
   tags: { text: `RE2 patterns for up to ${LIMITS.tagPatterns} tags that a host must have.`, default: 'any host' },
   hosts: { text: 'The names of the hosts that may run the app.', default: 'any host' },
   failover: {
-    text: 'With `replicas`: how long a host is down before its replica starts on another. Data does not move with it.',
+    text: 'With `replicas`: how long a host is down before its replica starts on another. One replica with `data` starts from its newest snapshot, and any other starts empty.',
     default:
-      '`never` if the app has volumes, its settings mention `FLEET_DATA` or a host has data of it, otherwise `1m`',
+      '`never` if the app has volumes or `data`, its settings mention `FLEET_DATA` or a host has data of it, otherwise `1m`',
+  },
+  exclusive: {
+    text: "Whether the app's one replica runs only under a lease from the voters, so that two hosts never run it. It then stops if its host cannot reach a majority of them.",
+    default: '`true` if it fails over to a snapshot, otherwise `false`',
   },
 }
 

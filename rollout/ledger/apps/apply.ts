@@ -30,6 +30,7 @@ import { operatorReason, stateOf, withState } from './app.ts'
 import { recordData } from './data.ts'
 import { isForHost, permitFor } from './grant.ts'
 import { claim, finish, withoutOldRuns } from './jobs.ts'
+import { applyLease } from './lease.ts'
 import { applyMove } from './moves.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
 import {
@@ -67,6 +68,7 @@ type RolloutAction = Exclude<
       | 'assign'
       | 'record-data'
       | 'move'
+      | 'lease'
       | 'claim'
       | 'finish'
   }
@@ -112,6 +114,7 @@ function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
     case 'start-stack':
     case 'assign':
     case 'record-data':
+    case 'lease':
     case 'readmit':
     case 'reconfigure':
     case 'close-epoch':
@@ -159,6 +162,8 @@ function transition(ledger: AppLedger, action: FormatAction, plans: PlanLookup):
       return recordData(ledger, action)
     case 'move':
       return applyMove(ledger, action, plans)
+    case 'lease':
+      return applyLease(ledger, action)
     case 'claim':
     case 'finish':
       return changeJob(ledger, action, rollouts[0]?.plan)

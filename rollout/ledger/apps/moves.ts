@@ -46,7 +46,15 @@ export function applyMove(ledger: AppLedger, action: Move, plans: PlanLookup): A
   const obstacle = obstacleTo(ledger, apps, action, plans)
   if (obstacle !== undefined) return refuse('conflict', obstacle)
   if (step === 'commit') return update(apps, (app, plan) => committed(app, plan, action))
-  return update(apps, app => ({ ...app, moves: { arrived: [], ...app.moves, last: id, current: { from, to } } }))
+  return update(apps, app => ({
+    ...app,
+    moves: {
+      arrived: [],
+      ...app.moves,
+      last: id,
+      current: { from, to, ...(action.isFailover && { isFailover: true }) },
+    },
+  }))
 }
 
 const isPlanned = (app: AppState, move: Move, plans: PlanLookup): boolean =>
@@ -56,16 +64,21 @@ function obstacleTo(ledger: AppLedger, apps: readonly AppState[], move: Move, pl
   const { from, to } = move
   if (from === to || isWrittenOff(ledger, to) || ledger.permits.some(each => each.node === to && coversHost(each)))
     return 'the new host is out of service or written off'
+  const isFailover = move.step === 'begin' ? move.isFailover : apps.some(({ moves }) => moves?.current?.isFailover)
   const hasPlan = apps.some(app => isPlanned(app, move, plans))
   for (const app of apps) {
     const { layer, placement, assignment } = app
     const isMovable = assignment === null ? hasPlan : assignment.includes(from) && !assignment.includes(to)
     if (app.target === null || placement === null || !isMovable) return `the placement of ${layer} does not allow it`
     if (app.moves?.current !== undefined && !isMoveUnderWay(app, move)) return `another move of ${layer} is under way`
+    if (isFailover && !(placement.fromSnapshot && app.lease?.expiredOn === from))
+      return `${layer} may not fail over, or its host has its lease again`
+    if (![from, null].includes(app.lease?.holder ?? null)) return `another host has the lease of ${layer}`
     const isUpdating =
       ledger.permits.some(permit => permit.node === from && permit.app === layer) ||
       (!isOver(app.phase) && plans(app.plan!)!.body.roster.includes(from))
-    if (isUpdating) return `a rollout of ${layer} is under way`
+    // The rollout of a lost host could otherwise keep the app down.
+    if (isUpdating && !isFailover) return `a rollout of ${layer} is under way`
   }
   return undefined
 }
@@ -87,6 +100,7 @@ function committed(app: AppState, plan: Plan | undefined, { id, from, to, name =
     .sort()
   const hosts = holders.map(host => (host.node === from ? { ...host, node: to, name } : host))
   const arrived = app.moves!.arrived.filter(({ node }) => node !== to && assignment.includes(node))
+  const lost = (app.moves!.lost ?? []).filter(node => node !== to).concat(app.moves!.current!.isFailover ? from : [])
   const isListed = hosts.some(({ node }) => node === to)
   return {
     ...app,
@@ -96,7 +110,9 @@ function committed(app: AppState, plan: Plan | undefined, { id, from, to, name =
       ...app.data,
       hosts: isListed ? hosts : [...hosts, { node: to, name, hidden: true as const }].slice(0, MAX_DATA_HOSTS),
     },
-    moves: { ...ended(app.moves!), arrived: [...arrived, { node: to, id }] },
+    moves: { ...ended(app.moves!), arrived: [...arrived, { node: to, id }], lost: lost.slice(-MAX_DATA_HOSTS) },
+    // The old host has stopped the app, and starts it only if the move is cancelled.
+    ...(app.lease && { lease: { holder: null, count: app.lease.count + 1, ms: 0 } }),
   }
 }
 

@@ -113,7 +113,8 @@ function withoutUndeployed(ledger: AppLedger, layer: string, kept: typeof KEPT_U
     .filter(app => isGone(app) && !inDeploys.has(app.layer) && !ledger.permits.some(permit => permit.app === app.layer))
     .sort((a, b) => b.generation - a.generation)
   const pinned = gone.filter(
-    ({ undeployedFrom: from }) => from?.assignment != null && from.placement?.failover === null,
+    ({ undeployedFrom: from }) =>
+      from?.assignment != null && (from.placement?.failover === null || from.placement?.fromSnapshot),
   )
   const room = Math.max(0, LIMITS.apps - 1 - (others.length - gone.length))
   const staying = [...new Set([...pinned.slice(0, kept.pinned), ...gone.slice(0, kept.any)])].slice(0, room)

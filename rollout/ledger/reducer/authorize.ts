@@ -52,10 +52,15 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
         : 'a member may not act as the replacement for a host that is still alive'
     case 'move': {
       if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
-      const { step, from, to, failure } = action
-      const allowed = step === 'commit' ? to : step === 'begin' || failure !== undefined ? from : asker.node
+      const { step, from, to, failure, isFailover } = action
+      const allowed = { begin: isFailover ? to : from, commit: to, cancel: failure === undefined ? asker.node : from }[
+        step
+      ]
       return allowed === asker.node ? undefined : 'a member may take only its own part in a move'
     }
+    case 'lease':
+      if (action.step === 'expire') return 'only a voter may make a lease expire'
+      return action.node === asker.node ? undefined : 'a member may take or release a lease only for itself'
     case 'stack-step':
     case 'soaked':
     case 'stall':

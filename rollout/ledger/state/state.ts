@@ -277,9 +277,21 @@ export interface Moves {
   /** The id of the newest move. */
   readonly last: number
   /** Set while that move is neither committed nor cancelled. */
-  readonly current?: { readonly from: NodeId; readonly to: NodeId } | undefined
+  readonly current?: { readonly from: NodeId; readonly to: NodeId; readonly isFailover?: true | undefined } | undefined
   /** The hosts that got the app by a move, and the id of that move. */
   readonly arrived: readonly { readonly node: NodeId; readonly id: number }[]
+  /** The hosts that the app has failed over from, which may have newer data. */
+  readonly lost?: readonly NodeId[] | undefined
+}
+
+export interface Lease {
+  readonly holder: NodeId | null
+  /** Grows with each change, a renewal too. */
+  readonly count: number
+  /** How long after a change the voters may end the lease. */
+  readonly ms: number
+  /** The last holder, if it neither renewed nor released the lease. */
+  readonly expiredOn?: NodeId | undefined
 }
 
 /**
@@ -328,6 +340,8 @@ export interface App extends Progress {
   readonly data?: DataRecord | undefined
   /** Absent until the app's data has first begun to move. */
   readonly moves?: Moves | undefined
+  /** Absent until the app has been exclusive. */
+  readonly lease?: Lease | undefined
   /** The app's recent generations, oldest first. */
   readonly history: readonly HistoryEntry[]
 }

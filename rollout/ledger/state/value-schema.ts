@@ -193,10 +193,12 @@ const app = z
     jobs: z.array(job).max(MAX_JOBS).optional(),
     jobsAfter: count.optional(),
     data: dataRecord.optional(),
+    lease: z.looseObject({ holder: node.nullable(), count, ms: count, expiredOn: node.optional() }).optional(),
     moves: z
       .looseObject({
         last: count,
-        current: z.looseObject({ from: node, to: node }).optional(),
+        current: z.looseObject({ from: node, to: node, isFailover: z.literal(true).optional() }).optional(),
+        lost: z.array(node).max(MAX_DATA_HOSTS).optional(),
         arrived: z.array(z.looseObject({ node, id: count })).max(2 * LIMITS.replicas),
       })
       .optional(),

@@ -212,7 +212,8 @@ export type LedgerAction =
     }
   /**
    * The old host begins a move, and the new host commits it once it has the data. `name` is the new host's. Any host
-   * of the group may cancel it. With `failure`, the old host also fails the rollout that has asked for it.
+   * of the group may cancel it. With `failure`, the old host also fails the rollout that has asked for it. The new host
+   * begins a failover itself, once the old one's lease has expired.
    */
   | {
       readonly type: 'move'
@@ -223,7 +224,17 @@ export type LedgerAction =
       readonly to: NodeId
       readonly name?: string | undefined
       readonly failure?: string | undefined
+      readonly isFailover?: true | undefined
       readonly now: Millis
+    }
+  /** `node` takes or renews an exclusive app's lease, or releases it. A voter makes it expire. */
+  | {
+      readonly type: 'lease'
+      readonly step: 'take' | 'release' | 'expire'
+      readonly app: string
+      readonly node: NodeId
+      readonly count: number
+      readonly ms: number
     }
   /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
   | (OfRun & InRoster & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })

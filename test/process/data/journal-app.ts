@@ -15,7 +15,7 @@ const fs = require('node:fs')
 if (BROKEN) process.exit(1)
 const journal = fs.openSync(FLEET_DATA + '/journal', 'a')
 require('node:http').createServer(({ url }, reply) => {
-  if (url !== '/') fs.writeSync(journal, url.slice(1) + '\\n')
+  if (url !== '/') fs.appendFileSync(journal, '\\n' + url.slice(1) + '\\n')
   reply.end(FLEET_NODE_NAME)
 }).listen(PORT, FLEET_ADDRESS)
 `
@@ -27,6 +27,8 @@ export async function journalApp(box: Sandbox, hosts: Daemon[], name: string) {
   const directory = writeFiles(join(box.dir, 'apps', name), { 'server.cjs': SERVER })
   const run = { command: 'exec node server.cjs', env: { PORT: port, DATA: '${FLEET_DATA}' }, checks: [httpCheck(port)] }
   const acknowledged: string[] = []
+  /** The host of each run of answers. A host that answers beside another appears again and again. */
+  const turns: number[] = []
   let sent = 0
   const call = (host: number, path: string): Promise<boolean> =>
     fetch(`http://${addressOf(host)}:${port}/${path}`, {
@@ -40,6 +42,8 @@ export async function journalApp(box: Sandbox, hosts: Daemon[], name: string) {
     (await Promise.all(hosts.map((_, at) => call(at, '')))).flatMap((answers, at) => (answers ? at : []))
   return {
     run,
+    turns,
+    acknowledged,
     serving,
     deploy: (more: object, ...flags: string[]) =>
       deploy(hosts[0]!, directory, { name, group: 'web', run, ...more }, ...flags),
@@ -49,7 +53,9 @@ export async function journalApp(box: Sandbox, hosts: Daemon[], name: string) {
       const write = async (host: number): Promise<void> => {
         for (; !isOver; await sleep(20)) {
           const text = `write-${++sent}`
-          if (await call(host, text)) acknowledged.push(text)
+          if (!(await call(host, text))) continue
+          acknowledged.push(text)
+          if (turns.at(-1) !== host) turns.push(host)
         }
       }
       const before = acknowledged.length

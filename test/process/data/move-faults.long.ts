@@ -40,7 +40,6 @@ describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, 
       for (const path of ['filler', 'data/.aside']) rmSync(join(diskOf(host), path), { recursive: true, force: true })
   })
   afterAll(async () => {
-    for (const h of hosts) require('node:fs').writeFileSync(`/tmp/${h.name}.log`, h.log()) //DEBUG
     for (const host of hosts) host.kill('SIGKILL')
     for (const pid of hosts.flatMap(host => processesOf(host, 'app'))) process.kill(pid, 'SIGKILL')
     for (const host of [1, 2]) execFileSync('umount', ['--lazy', diskOf(host)])

@@ -29,10 +29,7 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     app = await journalApp(box, hosts, 'notes')
     expectExit(await app.deploy({ placement: { hosts: ['n1'] } }), 0)
   }, 120_000)
-  afterAll(() => {
-    for (const h of hosts) require('node:fs').writeFileSync(`/tmp/${h.name}.log`, h.log())
-    return box.close()
-  }) //DEBUG
+  afterAll(() => box.close())
 
   test('move loses no write, and keeps the old copy aside', async () => {
     await hasData('notes', 'n1')
@@ -91,6 +88,16 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     const before = await sh(DESCRIBE, dataOf(hosts[1]!, 'odd'))
     await ctl('move', 'odd', '--to', 'n0')
     expect(await sh(DESCRIBE, dataOf(hosts[0], 'odd'))).toBe(before)
+  })
+
+  test('a drain leaves the data where it is, unless it asks for a move', async () => {
+    const [from] = await app.serving()
+    await ctl('node', 'drain', `n${from}`)
+    await ctl('node', 'undrain', `n${from}`)
+    await app.isWholeOn(from!)
+    await app.underLoad(() => ctl('node', 'drain', `n${from}`, '--with-data'))
+    await app.isWholeOn(3 - from!)
+    await ctl('node', 'undrain', `n${from}`)
   })
 
   test('leave moves the data first', async () => {

@@ -20,7 +20,8 @@ import type { Host, World } from './types.ts'
 
 // Runs the real machine of the voters' duties, and performs its effects as daemon/rollout/duty-runner.ts does.
 
-const REPORTED: Record<DutyAction['type'], EventKind> = {
+/** Leases have their own simulator, in test/sim/ownership. */
+const REPORTED: Record<Exclude<DutyAction['type'], 'lease'>, EventKind> = {
   soaked: 'soak-ended',
   stall: 'stalled',
   skip: 'skipped',
@@ -83,7 +84,7 @@ function perform(world: World, host: Host, effect: DutyEffect): void {
     case 'propose':
       return submit(world, host, effect)
     case 'report':
-      world.tally[REPORTED[effect.action.type]] += 1
+      if (effect.action.type !== 'lease') world.tally[REPORTED[effect.action.type]] += 1
       if (effect.action.type === 'stack-step' && effect.action.move === 'begin') world.tally['stack-step-early'] += 1
       if (effect.action.type === 'stall' && rolloutsOf(duties.value!).some(({ resumeTo }) => resumeTo === 'soaking'))
         world.tally['soak-stalled'] += 1

@@ -6,6 +6,7 @@ import { inspect } from './inspect.ts'
 /** `names` are the containers that may be running. */
 export const pausableContainers = (engine: Engine, names: readonly string[]): Pausable => ({
   commands: [`${engine.name} pause`, `${engine.name} unpause`],
+  containers: { engine: engine.name, names },
   async pauseAll(pause) {
     for (const [name, error] of await pause(names)) {
       const state = (await inspect(engine, name))?.State

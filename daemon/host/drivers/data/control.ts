@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { fields } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import type { Workload } from '../workload.ts'
+import type { Fence } from './fence.ts'
 
 /** Keeps an app's program, jobs and commands from starting. It outlasts the daemon. */
 export const dataHoldSchema = z.object({
@@ -37,6 +38,9 @@ export interface DataControl {
   heldFor(): DataHold | undefined
   /** Call during a hold, when other files have been put in place. */
   replaced(): Promise<void>
+  readonly fence: Pick<Fence, 'isRequired' | 'allowsRun' | 'extend' | 'close' | 'lift'>
+  /** Stops all that the app runs if its fence has closed, and starts the program if it has opened. */
+  applyFence(): Promise<void>
   /** Ends any hold, and starts the program. */
   release(): Promise<void>
 }

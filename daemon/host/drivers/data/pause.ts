@@ -32,6 +32,8 @@ export type PauseTargets = (targets: readonly string[]) => Promise<Map<string, s
 export interface Pausable {
   /** The commands that take a target, such as `docker pause`. */
   readonly commands: readonly [pause: string, resume: string]
+  /** Set for containers. */
+  readonly containers?: { readonly engine: string; readonly names: readonly string[] }
   /** Resolves when nothing of the app runs. */
   pauseAll(pause: PauseTargets): Promise<void>
   /** Resumes whatever is paused, without a guard. */

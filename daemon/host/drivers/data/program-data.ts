@@ -6,6 +6,7 @@ import { type DataHold, dataHoldSchema } from './control.ts'
 import { DataGuard, type DataGuardInit } from './data-guard.ts'
 import type { DataOwners } from './data-owners.ts'
 import { eraseData } from './disk.ts'
+import { Fence, type FenceTargets } from './fence.ts'
 import { AppPause, type Pausable } from './pause.ts'
 
 const HOLD_FILE = 'data-hold.json'
@@ -17,6 +18,7 @@ export interface ProgramDataInit extends DataGuardInit {
   /** Called when the layer's report has changed. */
   onChange(): void
   pausables(): Promise<readonly Pausable[]>
+  fenceTargets(): Promise<FenceTargets>
 }
 
 /**
@@ -25,6 +27,7 @@ export interface ProgramDataInit extends DataGuardInit {
  */
 export class ProgramData implements DataSteps {
   readonly pause: AppPause
+  readonly fence: Fence
   held: DataHold | undefined
   private readonly guard: DataGuard
   private readonly holdFile: string
@@ -32,6 +35,7 @@ export class ProgramData implements DataSteps {
   constructor(private readonly init: ProgramDataInit) {
     this.guard = new DataGuard(init)
     this.pause = new AppPause(init.directory, init.pausables)
+    this.fence = new Fence(init.directory, init.data, init.fenceTargets)
     this.holdFile = join(init.directory, HOLD_FILE)
   }
 
@@ -71,6 +75,11 @@ export class ProgramData implements DataSteps {
     const loss = await this.loss()
     if (loss !== undefined) throw new FleetError('refused', loss)
     await this.init.owners?.claim(this.init.layer)
+    if (!this.fence.allowsRun)
+      throw new FleetError(
+        'refused',
+        'held back because it is exclusive, and the voters have not given this host its lease',
+      )
   }
 
   /** Call when the program starts or is adopted. `volumes` are the host paths that it may write to. */

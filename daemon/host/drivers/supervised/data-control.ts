@@ -1,8 +1,10 @@
 import { FleetError } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import type { DataControl, DataHold } from '../data/control.ts'
+import type { FenceTargets } from '../data/fence.ts'
 import type { Pausable } from '../data/pause.ts'
 import { pausableProcesses } from '../process/pausable.ts'
+import { processInfo } from '../process/process-table.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Workload } from '../workload.ts'
 import type { LayerParts } from './instance.ts'
@@ -25,7 +27,16 @@ export async function pausablesOf(
   return [...(hasProcesses ? [pausableProcesses(pids)] : []), ...(containers ? [containers] : [])]
 }
 
+/** Jobs and commands are found by their environment, or are among the containers. */
+export async function fenceTargetsOf({ workloads }: LayerParts, instances: Instances): Promise<FenceTargets> {
+  const programs = instances.all.filter(instance => instance.workload()?.runtime === 'process')
+  const processes = programs.flatMap(({ program }) => processInfo(program.state().pid ?? 0) ?? [])
+  return { processes, containers: (await workloads.runtimes.of({ runtime: 'container' })!.pausable!())?.containers }
+}
+
 export class SupervisedDataControl implements DataControl {
+  private wasAllowed: boolean | undefined
+
   constructor(
     private readonly layer: LayerParts,
     private readonly instances: Instances,
@@ -61,6 +72,24 @@ export class SupervisedDataControl implements DataControl {
         throw new FleetError('conflict', `${init.layer} is being updated; try again when that has ended`)
       await data.hold(hold)
       await Promise.all([this.instances.current.stop(), this.tasks.stopAll()])
+      context.changed()
+    })
+  }
+
+  get fence(): DataControl['fence'] {
+    return this.layer.data.fence
+  }
+
+  async applyFence(): Promise<void> {
+    const { context } = this.layer
+    if (this.wasAllowed === this.fence.allowsRun) return
+    await context.inTurn(async () => {
+      const isAllowed = this.fence.allowsRun
+      // A restart behind a closed fence fails, and the supervisor then shows why.
+      const states = isAllowed ? ['backoff'] : ['starting', 'running']
+      const due = this.instances.all.filter(({ program }) => states.includes(program.state().state))
+      await Promise.all([...due.map(instance => instance.restart()), isAllowed || this.tasks.stopAll()])
+      this.wasAllowed = isAllowed
       context.changed()
     })
   }

@@ -15,7 +15,7 @@ import type { Pin } from '../slots/pinned-settings.ts'
 import type { Sharing } from '../slots/slot-writer.ts'
 import { type TaskSource, Tasks } from '../tasks/tasks.ts'
 import { DEFAULT_RUN, expandRun, isSameWorkload, type Workload } from '../workload.ts'
-import { pausablesOf, SupervisedDataControl } from './data-control.ts'
+import { fenceTargetsOf, pausablesOf, SupervisedDataControl } from './data-control.ts'
 import type { LayerParts, SupervisedInit } from './instance.ts'
 import { Instances } from './instances.ts'
 import { Outcomes } from './outcomes.ts'
@@ -55,6 +55,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       data: init.host.dataDirectory(init.layer),
       owners: configured === undefined ? init.host.dataOwners : undefined,
       onChange: context.changed,
+      fenceTargets: () => fenceTargetsOf(parts, this.instances),
       pausables: () => pausablesOf(parts, this.instances, this.tasks),
     })
     this.outcomes = new Outcomes(init)
