@@ -28,12 +28,13 @@ export interface PackageOptions {
   readonly node?: string | undefined
 }
 
-/** Reads the Node to include. A package that may be distributed must have Node's licence. */
+/** Reads the Node to include. Warns if that lacks its licence, without which the package may not be distributed. */
 export function runtimeAt(node: string, architecture: Architecture | undefined): Runtime {
   const remedy = `unpack a current LTS release for Linux${architecture ? ` on ${architecture}` : ''} from nodejs.org and pass --node DIRECTORY/bin/node`
   try {
     const runtime = readRuntime(node, architecture)
-    if (runtime.licence === undefined) throw new Error('its licence is not in ../LICENSE')
+    if (runtime.licence === undefined)
+      process.stderr.write(`warning: the licence of ${node} is not in ../LICENSE; to pass the package on, ${remedy}\n`)
     const notice = endOfLifeNotice(runtime.version, new Date())
     if (notice !== undefined) process.stderr.write(`warning: ${notice}; ${remedy}\n`)
     return runtime

@@ -37,7 +37,7 @@ function placementFindings({
     ...finding(
       'problem',
       dataProblem,
-      'Bring that host back or correct its tags. To move the app, copy its FLEET_DATA to another host, and deploy it there.',
+      'Bring that host back or correct its tags. If it is gone, deploy the app elsewhere with --allow-data-loss, and restore a snapshot.',
     ),
     ...finding('problem', portConflicts, 'Give one of the apps a different port or placement, or add a host.'),
     ...finding(

@@ -1,4 +1,4 @@
-# PostgreSQL, pinned to the host that has its data. See docs/guides/stack.md.
+# PostgreSQL, on one host, which it leaves only together with its data. See docs/guides/stack.md.
 stack: shop
 name: db
 source: db
@@ -18,8 +18,9 @@ run:
   stopSignal: SIGINT
   checks:
     - { exec: pg_isready --quiet, interval: 2s, timeout: 5s }
+placement: { replicas: 1 }
 rollout: { minHealthy: 1s }
 
 environments:
-  staging: { group: staging, placement: { hosts: [staging1] } }
-  production: { group: prod, placement: { hosts: [prod1] } }
+  staging: { group: staging }
+  production: { group: prod }

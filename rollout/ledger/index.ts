@@ -4,7 +4,7 @@
 
 export { disrupts, overAppBudget } from './apps/budget.ts'
 export { completed, endOf } from './apps/history.ts'
-export { isMoveUnderWay, planOfMove } from './apps/moves.ts'
+export { isMoveUnderWay, outcomeOfMove, planOfMove } from './apps/moves.ts'
 export { placementAfter } from './apps/progress.ts'
 export { jobOf, preDeployOf } from './apps/runs.ts'
 export { soakBlockers } from './apps/soak.ts'

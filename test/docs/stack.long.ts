@@ -3,24 +3,19 @@ import { join, resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { FULL } from '../support/full.ts'
 import { type Computer, type Office, office } from '../support/hosts.ts'
-import { ability, lacks } from '../support/needs.ts'
-import { NAMESPACES } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
 import { openPty } from '../support/pty.ts'
 import { follow } from './follow.ts'
 import { mustType, setUp } from './setup.ts'
+import { STACK_NEEDS } from './stack-needs.ts'
 
 // Runs the commands of docs/guides/stack.md on prod1. The hosts are Linux namespaces that use this machine's packages
 // and are configured as `fleetctl host add` would configure them.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const NAMES = ['prod1', 'prod2', 'staging1']
-const NEEDS = [
-  ...[...NAMESPACES, 'caddy', 'gunicorn', 'hey', 'curl', 'openssl', 'perl', '/usr/lib/postgresql/15/bin/postgres'],
-  ...['nft', 'wg', 'wireguard-go', 'conntrack'],
-  ability('Django and psycopg2', '/usr/bin/python3 -c "import django, psycopg2"'),
-]
 
-describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', { timeout: 120_000 }, () => {
   let hosts: Office
   let operator: Computer
 
@@ -74,8 +69,9 @@ describe.skipIf(lacks(...NEEDS))('examples/stack', { timeout: 120_000 }, () => {
       (await type('ss -Hltn sport = :5432', hosts.computers.get(name))).match(/\S+(?=:5432)/g)
     const [prod1, prod2, staging1] = await Promise.all(NAMES.map(listening))
     const isPrivate = [expect.stringMatching(/^10\./)]
-    expect([prod1, prod2, staging1]).toEqual([isPrivate, null, isPrivate])
-    const probe = `/usr/lib/postgresql/15/bin/pg_isready --timeout 2 --username shop --host ${prod1![0]}`
+    const prod = [...(prod1 ?? []), ...(prod2 ?? [])]
+    expect([prod, staging1]).toEqual([isPrivate, isPrivate])
+    const probe = `/usr/lib/postgresql/15/bin/pg_isready --timeout 2 --username shop --host ${prod[0]}`
     const from = async (app: string, group: string) =>
       (await operator.type(`fleetctl run ${app} --group ${group} -- ${probe}`)).output
     expect(await from('shop-web', 'prod')).toContain('accepting connections')

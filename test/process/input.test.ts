@@ -56,12 +56,11 @@ describe('input that exceeds a limit', () => {
     expect(result.stderr).toContain('at most 1024 characters')
   })
 
-  test('rejects an exclude pattern that takes too long to match', async () => {
+  test('matches an exclude pattern with many wildcards without hanging', async () => {
     const source = writeFiles(file('long-names'), { ['a'.repeat(200)]: '1' })
     const app = { name: 'globs', run: { command: 'true' }, exclude: [`${'*a'.repeat(12)}*b`] }
     const result = await deploy(daemon, source, app, '--dry-run')
-    expectExit(result, 2)
-    expect(result.stderr).toContain('takes too long')
+    expectExit(result, 0)
   })
 
   test('accepts a --timeout that exceeds the maximum delay of setTimeout', async () => {

@@ -6,7 +6,7 @@ import { createWorld } from './netns.ts'
 import { eventually } from './wait.ts'
 
 // Simulated hosts for running commands from the documentation unchanged. Each is a set of namespaces on one LAN, with
-// its own hostname, processes, home, /etc, /run, /var/lib and /var/tmp, and with fleetd and fleetctl on the PATH.
+// its own hostname, processes, home, /etc, /run, /var/lib and /var/tmp, and with fleetd, fleetctl and Node on the PATH.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -59,6 +59,7 @@ export async function office(names: readonly string[], network = '192.0.2'): Pro
   const bin = join(dir, 'bin')
   for (const path of [join(dir, 'usb'), bin]) mkdirSync(path)
   for (const program of ['fleetd', 'fleetctl']) symlinkSync(join(ROOT, `dist/${program}.js`), join(bin, program))
+  symlinkSync(process.execPath, join(bin, 'node'))
   const world = createWorld()
   const lan = world.lan()
   const hostsFile = names.map((name, index) => `${network}.${10 + index} ${name}`).join('\n')

@@ -16,7 +16,7 @@ import { type Drafted, draftPlan, warnOfDelays } from '../../rollouts/start.ts'
 import { signPlan } from '../../rollouts/submit.ts'
 import { type Signer, signsAlone } from '../../trust/signer.ts'
 import { announce } from '../deploy/report.ts'
-import { withAppDefaults } from '../deploy/roll-out.ts'
+import { departuresOf, withAppDefaults } from '../deploy/roll-out.ts'
 import { mapApps, type Stack } from './find.ts'
 import { followStack } from './follow.ts'
 import { inOrder, type Step } from './steps.ts'
@@ -85,6 +85,7 @@ async function submit(
   let drafts = await draftAll()
   for (const [at, drafted] of drafts.entries()) {
     warnOfDelays(context, drafted)
+    if (drafted.draft.moves !== undefined) for (const line of departuresOf(drafted.draft)) announce(context, line)
     await ensureSpareCopy(context, drafted.plan, steps[at]!.rollout.options)
   }
   for (let attempt = 1; ; attempt++) {

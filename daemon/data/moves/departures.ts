@@ -1,7 +1,7 @@
 // Moves apps off this host with their data, when a plan asks for that or the host leaves, and ends interrupted moves.
 import { existsSync } from 'node:fs'
 import { backoffMs, FleetError, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import { isMoveUnderWay, movesWithData } from '../../../rollout/index.ts'
+import { isMoveUnderWay, movesWithData, outcomeOfMove } from '../../../rollout/index.ts'
 import { exclusively } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
 import { type DataHold, possibleStacksOf, resolved, StackData } from '../../host/drivers/index.ts'
@@ -87,13 +87,14 @@ export class Departures {
   /** Finds out how the move that holds an app has ended, and starts the app again or puts its data aside. */
   async settle(app: string, { paths, ...move }: NonNullable<DataHold['move']>, signal: AbortSignal): Promise<boolean> {
     const { moves, drivers, node } = this.parts.context
-    if ((moves.app(app).moves?.last ?? 0) < move.id) await moves.read(signal)
-    // Of the commit and the cancellation, the ledger takes only one.
-    while (isMoveUnderWay(moves.app(app), move)) {
+    if (outcomeOfMove(moves.app(app), move) === 'open') {
+      // Of the commit and the cancellation, the ledger takes only one.
       await moves.propose({ ...move, step: 'cancel' }, signal)
       await moves.read(signal)
+      if (isMoveUnderWay(moves.app(app), move)) throw new FleetError('unavailable', 'the move has not been cancelled')
     }
-    const hasMoved = moves.app(app).moves?.arrived.some(({ id }) => id === move.id) === true
+    // It is still open only if a recovery of the ledger has forgotten it.
+    const hasMoved = outcomeOfMove(moves.app(app), move) === 'moved'
     const driver = drivers.get(app)
     if (driver?.dataControl?.heldFor()?.move?.id !== move.id) return hasMoved
     const aside = hasMoved ? await putAside(this.parts.context, move.apps, paths, 'for a week') : undefined

@@ -22,6 +22,15 @@ export function planOfMove(app: App, plans: PlanLookup, { from, to }: Hosts): Pl
 export const isMoveUnderWay = ({ moves }: App, { id, from, to }: Hosts & Pick<Move, 'id'>): boolean =>
   moves?.last === id && moves.current?.from === from && moves.current.to === to
 
+/**
+ * Says how a move has ended. An outdated ledger value gives `open` at worst. Once the app has moved on again, the answer
+ * is `stayed`, so the old host must also be placed before it starts the app.
+ */
+export function outcomeOfMove(app: App, move: Hosts & Pick<Move, 'id'>): 'open' | 'moved' | 'stayed' {
+  if ((app.moves?.last ?? 0) < move.id || isMoveUnderWay(app, move)) return 'open'
+  return app.moves!.arrived.some(({ id }) => id === move.id) ? 'moved' : 'stayed'
+}
+
 export function applyMove(ledger: AppLedger, action: Move, plans: PlanLookup): AppLedger | Refusal {
   const { step, id, from, to, now } = action
   const apps = action.apps.map(layer => stateOf(ledger, layer))

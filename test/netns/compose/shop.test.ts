@@ -234,6 +234,19 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     expect(await reportOf(nginx)).toMatch(/migrations: 1\n.*\nuploads: banana BANANA placeholder$/)
   })
 
+  test('a deploy moves the database, and a move takes along the service that shares a volume', async () => {
+    const nginx = await hostOf('other-nginx')
+    const before = await reportOf(nginx)
+    edit(second, 'compose.override.yaml', 'hosts: [a]', 'hosts: [b]')
+    expect(await type(deploySecond())).toContain('other-db moves with its data from a to b')
+    const next = (await hostOf('other-web')) === a ? c : a
+    await type(`fleetctl move other-web --to ${next.name}`)
+    await expect.poll(async () => [await hostOf('other-db'), await hostOf('other-worker')], SOON).toEqual([b, next])
+    await expect.poll(() => reportOf(nginx), SOON).toBe(before)
+    await expect.poll(() => a.get(`http://${nginx.address}:8080/api/upload?date`), SOON).toBe('queued')
+    await expect.poll(() => reportOf(nginx), SOON).toMatch(/orders: banana date\nuploads: banana BANANA date DATE/)
+  })
+
   test('undeploys a stack by its name, and leaves the other', async () => {
     await type('fleetctl undeploy other --purge')
     expect(containers().filter(each => each.includes('other-'))).toEqual([])

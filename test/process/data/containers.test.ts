@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { PODMAN_NEEDS } from '../../support/containers.ts'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
@@ -40,6 +41,23 @@ for (const kind of FULL ? ENGINE_KINDS : (["podman's socket", 'docker'] as const
         await sh('mkdir "$1.d"; echo 5000000 >"$1.d/a"; tar -C "$1.d" -cf "$1" a', tar)
         await ctl('data', 'import', 'count', tar, '--volume', 'state')
         await expect.poll(() => host.state('count', 'starts'), SOON).toBe('started at 5000000\n')
+      })
+
+      test('an exclusive container is killed if the daemon freezes, and starts again afterwards', async () => {
+        const placement = { exclusive: true, failover: '10s' }
+        expectExit(await host.deploy('single', { ...release, placement }), 0)
+        const hasStopped = async () => {
+          const before = await host.state('single', 'a')
+          await sleep(1_000)
+          return before === (await host.state('single', 'a'))
+        }
+        expect(await hasStopped()).toBe(false)
+        host.daemon().kill('SIGSTOP')
+        await expect
+          .poll(hasStopped, SOON)
+          .toBe(true)
+          .finally(() => host.daemon().kill('SIGCONT'))
+        await expect.poll(hasStopped, SOON).toBe(false)
       })
 
       test('data.dump and data.load run in the container', async () => {

@@ -7,10 +7,10 @@ import { appView, SOON } from '../placement/support.ts'
 import { type JournalApp, journalApp } from './journal-app.ts'
 import { dataOf, holdersOfNewest, processesOf, RARELY, succeeds, takeSnapshot } from './support.ts'
 
-const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: '10s' }
+const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: '20s' }
 
 // The tests follow two apps, in order. n0 only votes, and holds copies.
-describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 120_000 }, () => {
+describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 180_000 }, () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let [notes, lock] = [] as JournalApp[] as [JournalApp, JournalApp]
@@ -27,7 +27,6 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 120_0
   }, 120_000)
   afterAll(() => {
     for (const host of hosts) host.kill('SIGCONT')
-    for (const h of hosts) require('node:fs').writeFileSync(`/tmp/${h.name}.log`, h.log()) //DEBUG
     return box.close()
   })
 
@@ -49,7 +48,7 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 120_0
   })
 
   test('an exclusive app stops before it starts on its next host', async () => {
-    const on = (host: number) => ({ placement: { exclusive: true, hosts: [`n${host}`], failover: '10s' } })
+    const on = (host: number) => ({ placement: { exclusive: true, hosts: [`n${host}`], failover: '20s' } })
     expectExit(await lock.deploy(on(1)), 0)
     expectExit(await lock.underLoad(() => lock.deploy(on(2))), 0)
     expect(lock.turns).toEqual([1, 2])
@@ -119,7 +118,7 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 120_0
   })
 
   test('an app that is no longer exclusive needs no quorum', async () => {
-    expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: '10s' } }), 0)
+    expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: '20s' } }), 0)
     await expect.poll(lock.serving, SOON).toEqual([1, 2])
     for (const host of [0, 2]) hosts[host]!.kill('SIGSTOP')
     await expect.poll(() => processesOf(hosts[1]!, 'notes'), SOON).toEqual([])

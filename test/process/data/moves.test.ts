@@ -34,7 +34,6 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
   test('move loses no write, and keeps the old copy aside', async () => {
     await hasData('notes', 'n1')
     const output = await app.underLoad(() => ctl('move', 'notes', '--to', 'n2'))
-    console.log(output)
     expect(output).toContain('notes moves with its data from n1 to n2')
     await app.isWholeOn(2)
     await hasData('notes', 'n2')
@@ -53,7 +52,6 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
   test('if the new release fails there, the old one runs on the new host', async () => {
     const run = { ...app.run, env: { ...app.run.env, BROKEN: 1 } }
     const result = await app.underLoad(() => app.deploy({ run, placement: { hosts: ['n3'] }, rollout: IMPATIENT }))
-    console.log(result.stdout, result.stderr)
     expectExit(result, 3)
     await app.isWholeOn(3)
     expect((await appView(hosts[0], 'notes')).data?.problem).toContain('stays on n3')
@@ -102,8 +100,7 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
 
   test('leave moves the data first', async () => {
     const [from] = await app.serving()
-    const output = await app.underLoad(() => succeeds(hosts[from!]!, 'leave'))
-    console.log(output)
+    await app.underLoad(() => succeeds(hosts[from!]!, 'leave'))
     await app.isWholeOn(3 - from!)
     expect(await succeeds(hosts[3 - from!]!, 'audit')).toMatch(/took over notes/)
   })

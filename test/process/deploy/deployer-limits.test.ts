@@ -128,7 +128,7 @@ const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
 describe('a deployer key over TLS', () => {
   test('denies a deployer key access to every API route that is not needed for deploying', async () => {
     const needed =
-      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|(rollouts|logs|jobs|manifests|secrets|stacks).*)$|uploads|^POST \/v1\/((rollouts|secrets|stacks).*|orders|images\/:ref\/(endorsement|fetch|spare))$/
+      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|(rollouts|logs|jobs|manifests|secrets|stacks|data).*)$|uploads|^POST \/v1\/((rollouts|secrets|stacks|data).*|orders|images\/:ref\/(endorsement|fetch|spare))$/
     const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
     expect(others).toContain('POST /v1/images/build')
     const params = new Proxy({}, { get: () => 'web' })

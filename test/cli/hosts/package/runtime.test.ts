@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, test, vi } from 'vitest'
 import { prebuildsOf } from '../../../../cli/hosts/package/architectures.ts'
 import { chooseNode, misfit } from '../../../../cli/hosts/package/choose-node.ts'
 import { foreignLibraries, libraryDepends } from '../../../../cli/hosts/package/depends.ts'
@@ -45,13 +45,16 @@ test.each(['9.11.2', '20.20.2', '25.9.0'])('rejects the unsupported Node version
   expect(() => readRuntime(fakeArmNode(dir, version))).toThrow(`it is Node ${version}, and fleetd needs`)
 })
 
-test('rejects a Node binary that cannot run on the target host or has no licence file', () => {
+test('rejects a Node binary that cannot run on the target host, and warns if it has no licence file', () => {
   const node = fakeArmNode(dir, '26.1.0')
   expect(() => runtimeAt(node, 'arm64')).toThrow(/it is for armhf, not arm64; .* --node/)
   expect(() => readRuntime(dir)).toThrow('it is not a file')
   expect(() => readRuntime(ARM_BINARY)).toThrow('it is not Node')
   rmSync(join(dir, 'LICENSE'))
-  expect(() => runtimeAt(node, undefined)).toThrow('its licence is not in')
+  const written = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
+  runtimeAt(node, undefined)
+  expect(written).toHaveBeenCalledWith(expect.stringMatching(/^warning: the licence of/))
+  written.mockRestore()
   writeFileSync(node, readFileSync(node, 'latin1').replace('libgcc_s.so.1', 'libnode.so.11'), 'latin1')
   expect(() => readRuntime(node)).toThrow('it needs libnode.so.11')
   for (const content of ['#!/bin/sh\n', readFileSync(ARM_BINARY).subarray(0, 5000)]) {
