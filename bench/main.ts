@@ -15,6 +15,7 @@ const ALL = [
   'delta',
   'deploy',
   'data',
+  'move',
   'oci',
   'network',
   'sim',

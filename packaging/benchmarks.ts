@@ -196,6 +196,25 @@ function row({ title, sentence, ours, peer, theirs, command, isHigherBetter = fa
 const table = (comparisons: readonly Comparison[]): string =>
   ['| Comparison | fleetd | Peer | Benchmark |', '|---|---|---|---|', ...comparisons.map(row)].join('\n')
 
+const DATA: readonly Comparison[] = [
+  {
+    title: 'A snapshot',
+    sentence: `1 % of 2 GiB has changed. The app is paused for ${format(figure('data', 'snapshot: pause'))}, and restic alone takes no consistent copy.`,
+    ours: figure('data', 'snapshot: fleetd'),
+    peer: 'restic',
+    theirs: figure('data', 'snapshot: restic'),
+    command: 'data',
+  },
+  {
+    title: 'Downtime in a move',
+    sentence: '1 % of 2 GiB changes between the first pass and the stop.',
+    ours: figure('move', 'downtime: fleetd'),
+    peer: 'rsync',
+    theirs: figure('move', 'downtime: rsync'),
+    command: 'move',
+  },
+]
+
 const FLEET_SIZES = `| Size | Result | Benchmark |
 |---|---|---|
 | 100 real daemons | A deploy to all of them takes ${format(figure('fleet', '100 hosts: deploy, time'))}, limited by the shared cores, and with longer probe timeouts. | \`fleet\` |
@@ -225,6 +244,10 @@ ${table(DEPLOYS)}
 ## Transfers
 
 ${table(TRANSFERS)}
+
+## Data
+
+${table(DATA)}
 
 ## Fleet sizes
 

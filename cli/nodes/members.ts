@@ -171,7 +171,7 @@ async function untilDataHasMoved({ client, json, say }: Context): Promise<LeaveR
     if (result.progress === undefined) return result
     const line = plain(`moving ${result.moving?.join(', ')}: ${result.progress}`)
     const isNews =
-      line.split('(')[0] !== said.split('(')[0] || (line !== said && Date.now() - saidAt > PROGRESS_EVERY_MS)
+      line.split(' (')[0] !== said.split(' (')[0] || (line !== said && Date.now() - saidAt > PROGRESS_EVERY_MS)
     if (json || !isNews || result.progress === 'waiting') continue
     say(line)
     ;[said, saidAt] = [line, Date.now()]

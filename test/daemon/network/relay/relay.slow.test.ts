@@ -122,7 +122,7 @@ describe('relaying for an undialable member', () => {
     await eventually('its relay', () => mate.events.addresses.length === 2)
     const slow = createServer(socket => {
       socket.on('error', () => {})
-      setTimeout(() => pipeline(socket, connect(port, '127.0.0.1'), socket, () => {}), 1_000)
+      setTimeout(() => socket.writable && pipeline(socket, connect(port, '127.0.0.1'), socket, () => {}), 1_000)
     }).listen(0, '127.0.0.1')
     onTestFinished(() => void slow.close())
     await once(slow, 'listening')
