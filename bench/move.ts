@@ -3,7 +3,7 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -101,6 +101,8 @@ try {
     const content = randomBytes(FILE_MIB * MIB)
     for (const data of [plain, dataOf(hosts[0], 'app')]) writeFileSync(join(data, `large-${at}`), content)
   }
+  // The app may run as another user.
+  execFileSync('chmod', ['-R', 'a+w', ...readdirSync(plain).map(name => dataOf(hosts[0], 'app', name))])
   await eventually('the data to be known', async () => (await appView(hosts[0], 'app')).data)
   const samples: { fleetd: number; rsync: number }[] = []
   for (let round = 1; round <= rounds; round++)

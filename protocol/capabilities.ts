@@ -2,6 +2,8 @@
 
 /** A ledger lists this in its `requires` while a stack deploy is unfinished. */
 export const STACKS_FEATURE = 'stacks'
+/** A ledger lists this in its `requires` while an app is exclusive or moving. */
+export const MOVES_FEATURE = 'moves'
 
 /** The features that this fleetd announces. fleetd 0.1 announces none. */
 export const FEATURES = [
@@ -22,7 +24,7 @@ export const FEATURES = [
   'domains',
   STACKS_FEATURE,
   'snapshots',
-  'moves',
+  MOVES_FEATURE,
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -73,7 +75,7 @@ const FEATURE_FOR = {
   servesDomains: 'domains',
   deploysStacks: STACKS_FEATURE,
   holdsSnapshots: 'snapshots',
-  movesData: 'moves',
+  movesData: MOVES_FEATURE,
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

@@ -165,9 +165,9 @@ type LeaveResult = Result<'POST /v1/leave'>
 const isUnfinished = ({ moving, handingOff }: LeaveResult): boolean => moving !== undefined || handingOff === true
 
 /** Throws if a move fails, and the host then stays. */
-async function untilDataHasMoved({ client, json, say }: Context): Promise<LeaveResult> {
+async function untilDataHasMoved({ client, json, say }: Context, keepData: true | undefined): Promise<LeaveResult> {
   for (let said = '', saidAt = 0; ;) {
-    const result = await client.call('POST /v1/leave')
+    const result = await client.call('POST /v1/leave', { query: { keepData: keepData && 'true' } })
     if (result.progress === undefined) return result
     const line = plain(`moving ${result.moving?.join(', ')}: ${result.progress}`)
     const isNews =
@@ -182,14 +182,14 @@ async function untilDataHasMoved({ client, json, say }: Context): Promise<LeaveR
  * Asks the daemon to leave, and repeats the request until the daemon has the outcome, since it answers each one within
  * seconds. Returns the last answer if the daemon stops first.
  */
-async function requestLeave(context: Context): Promise<LeaveResult> {
+async function requestLeave(context: Context, keepData: true | undefined): Promise<LeaveResult> {
   const { client, signal, hint } = context
-  let result = await untilDataHasMoved(context)
+  let result = await untilDataHasMoved(context, keepData)
   if (result.moving !== undefined)
     hint(`waiting up to a minute for other hosts to take over ${result.moving.join(', ')}`)
   try {
     for (const until = Date.now() + MAX_SHUTDOWN_MS; isUnfinished(result) && Date.now() < until;)
-      result = await client.call('POST /v1/leave')
+      result = await client.call('POST /v1/leave', { query: {} })
   } catch {
     signal.throwIfAborted()
   }
@@ -197,16 +197,16 @@ async function requestLeave(context: Context): Promise<LeaveResult> {
 }
 
 /** Returns 1 if the data directory may still hold a vote that other members need. */
-export async function leave(context: Context): Promise<number> {
+export async function leave(context: Context, { keepData }: { readonly keepData?: true }): Promise<number> {
   const { client, signal } = context
   const { pid } = await client.call('GET /v1/info')
-  const votes = await requestLeave(context)
+  const votes = await requestLeave(context, keepData)
   context.show({ left: true, ...votes }, () =>
     ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
   )
   if (votes.keptData !== undefined && votes.lastMember !== true)
     printWarnings(context, [
-      plain(`no other host can take ${votes.keptData.join(', ')}; keep this host's disk, which has the data`),
+      plain(`the data of ${votes.keptData.join(', ')} has not moved to another host; keep this host's disk`),
     ])
   const code = isUnfinished(votes) || (votes.keptVotes !== undefined && votes.lastMember !== true) ? 1 : 0
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return code

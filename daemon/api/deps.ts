@@ -52,7 +52,7 @@ export interface NodeDeps {
   /** Lists the apps whose replicas must move to other hosts before `prepareToLeave` finishes. */
   movingApps(): string[]
   /** The first part of `prepareToLeave`. Returns the apps whose data stays. If it throws, it can be called again. */
-  moveData(): Promise<string[]>
+  moveData(keepsData?: boolean): Promise<string[]>
   dataProgress(): { readonly apps: string[]; readonly text: string }
   /** Drains the host, stops its programs, then stops the daemon. Resolves with any problems before that last step. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { layerLimitIn } from '../../protocol/index.ts'
+import { FleetError, layerLimitIn, toFleetError } from '../../protocol/index.ts'
 import type { NodeDeps } from '../api/deps.ts'
 import { assertCanListen } from '../api/listen-check.ts'
 import type { LogTap } from '../base/log.ts'
@@ -71,11 +71,20 @@ export async function startFleetd(
   live.onTagsChanged(rolloutServices.rollouts.tagsChanged)
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let moved: Promise<string[]> | undefined
-  const moveData: NodeDeps['moveData'] = () =>
-    (moved ??= host.evacuation.moveData().catch(error => {
-      moved = undefined
-      throw error
-    }))
+  const moveData: NodeDeps['moveData'] = keepsData => {
+    if (keepsData) {
+      host.evacuation.stay()
+      moved = Promise.resolve(host.evacuation.dataProgress().apps)
+    }
+    if (moved !== undefined) return moved
+    const mine = host.evacuation.moveData().catch(error => {
+      if (moved === mine) moved = undefined
+      const { code, message } = toFleetError(error)
+      throw new FleetError(code, `${message}; to leave without moving it, add --keep-data`)
+    })
+    moved = mine
+    return mine
+  }
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
   const prepareToLeave: NodeDeps['prepareToLeave'] = () =>
     (prepared ??= moveData()

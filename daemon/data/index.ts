@@ -14,6 +14,7 @@ import {
 import type { Workload } from '../host/drivers/index.ts'
 import type { DataContext } from './context.ts'
 import { listData, type Verification, verifyData } from './listing.ts'
+import type { Admission } from './moves/arrivals.ts'
 import type { Departures } from './moves/departures.ts'
 import { Moves } from './moves/index.ts'
 import { assertMayReach } from './offsite.ts'
@@ -37,8 +38,8 @@ export interface AppData {
    * Call before that release starts. Waits for a move to this host, and puts its data in place. With `mustBePlaced`, it
    * throws if the move has been cancelled.
    */
-  admit(app: string, how: { mustBePlaced: boolean; onWait(reason: string): void }, signal: AbortSignal): Promise<void>
-  readonly departures: Pick<Departures, 'withData' | 'evacuate'>
+  admit(app: string, how: Admission, signal: AbortSignal): Promise<void>
+  readonly departures: Pick<Departures, 'withData' | 'atRisk' | 'evacuate'>
   /** Says how far the work on an app's data is, if there is any. */
   activities(): { readonly app: string; readonly progress: DataProgress }[]
   /** Of the apps whose settings ask for snapshots. */

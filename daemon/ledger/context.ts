@@ -1,5 +1,6 @@
 import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import type { Selectors } from './local/local-sync.ts'
 import type { LedgerMembers } from './members.ts'
 import type { Plans } from './plans/plans.ts'
 import type { PlanValidator } from './plans/validator.ts'
@@ -12,4 +13,5 @@ export interface LedgerContext extends NodeContext {
   readonly validator: PlanValidator
   readonly handovers: HandoverStore
   readonly rules: GroupRules
+  readonly selectors: Selectors
 }

@@ -60,7 +60,15 @@ export function createLedger(
   })
   const handovers = new HandoverStore(node.dataDir, trust)
   const members = ledgerMembersOf(node, plans, handovers)
-  const context: LedgerContext = { ...node, members, plans, validator, handovers, rules: groupRulesOf(node) }
+  const context: LedgerContext = {
+    ...node,
+    members,
+    plans,
+    validator,
+    handovers,
+    rules: groupRulesOf(node),
+    selectors: local.selectors,
+  }
   const groups: LedgerTable = createLedgerTable(context, values.emit)
   serveVoter(context, groups)
   // One node is the first voter of every new ledger, and can hand that role over for groups that have no ledger yet.

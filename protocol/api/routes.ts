@@ -83,7 +83,9 @@ export const ROUTES = {
     result: fleet.joinedSchema,
   },
   'POST /v1/leave': {
-    summary: "Transfer this node's voter roles, leave the fleet and stop the daemon",
+    summary: "Move this host's apps and voter roles away, leave the fleet and stop the daemon",
+    /** `keepData` leaves without moving the data of this host's apps. */
+    query: z.object({ keepData: z.literal('true').optional() }),
     result: leftSchema,
   },
   'POST /v1/shutdown': {

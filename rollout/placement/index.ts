@@ -6,7 +6,7 @@ export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replica
 export { LeaseHolder, type LeaseRequest, type LeaseWish, leaseWishOf, limitsOf, MIN_LEASE_MS } from './lease.ts'
 export { type HostLabels, isArriving, isPlaced, matchesPlacement, selectorsOf } from './match.ts'
 export { claimOf, lacksMemoryToDeploy, memoryLeft, needOf } from './memory.ts'
-export { destinationFor, failoverOf, groupMovesData, movesFor, movesWithData } from './moves.ts'
+export { destinationFor, failoverOf, groupMovesData, hasOnlyCopy, movesFor, movesWithData } from './moves.ts'
 export {
   addressesOverlap,
   blockingConflict,

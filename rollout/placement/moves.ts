@@ -42,6 +42,10 @@ export function movesFor(view: MembersView, app: App, after: Placed, hosts: read
 export const movesWithData = (app: App, node: NodeId): boolean =>
   isPinned(app.placement) && app.assignment?.includes(node) === true
 
+/** Whether the ledger knows of no other host with the data of a pinned app that has no `replicas`, and so cannot move it. */
+export const hasOnlyCopy = ({ placement, assignment, data }: App, node: NodeId): boolean =>
+  isPinned(placement) && assignment === null && data?.hosts.length === 1 && data.hosts[0]!.node === node
+
 /** Chooses a host for apps that share their data and must leave `from`, as the voters would for the first of them. */
 export function destinationFor(
   view: PlacementView,
@@ -50,7 +54,9 @@ export function destinationFor(
   excluded: readonly NodeId[] = [],
 ): NodeId | undefined {
   const isAssigned = ({ placement, assignment }: App): boolean => placement !== null && !!assignment?.includes(from)
-  if (!apps.every(isAssigned) || !groupMovesData(view)) return undefined
+  const canMove = (node: NodeId): boolean =>
+    view.members.every(each => each.id !== node || capabilitiesOf(each).movesData)
+  if (!apps.every(isAssigned) || !view.value.voters.every(canMove)) return undefined
   const candidates = apps.map(app => replicaHosts(view, app, app.placement!))
   const isFree = (host: ReplicaHost, app: App): boolean =>
     host.matches &&
@@ -60,6 +66,7 @@ export function destinationFor(
     !app.assignment!.includes(host.node)
   const suits = (node: NodeId): boolean =>
     !excluded.includes(node) &&
+    canMove(node) &&
     candidates.every((hosts, at) => hosts.some(host => host.node === node && isFree(host, apps[at]!)))
   const staying = apps[0]!.assignment!.filter(node => node !== from)
   // The replicas that stay count only for their zones.

@@ -196,7 +196,9 @@ function forward(situation: InRollout, index: number): Move {
   if (hasBit(app.ok, index)) return nothing(`already updated in generation ${body.generation}`)
   // The host first gets the data and the release that ran on it. It can then update, and go back, like any other.
   if (current === null && body.moves?.some(({ to }) => to === situation.node))
-    return nothing("waiting for the app's data")
+    return nothing(
+      `waiting for the app's data${situation.consent === null ? '' : "; its present host needs an operator's consent too"}`,
+    )
   // A change of placement alone is not about the hosts that stay, so it leaves their open hotfixes alone.
   const staysAsIs = reinstall === null || (!reinstall.due && movesOnly(body))
   const turn = stackGate(app)

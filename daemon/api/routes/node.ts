@@ -63,13 +63,13 @@ export function nodeHandlers({ node, cluster, host }: ServerDeps) {
       await cluster.enter(parsed)
       return info()
     },
-    async 'POST /v1/leave'() {
+    async 'POST /v1/leave'({ query }) {
       const isLast = cluster
         .members()
         ?.members()
         .every(({ id, status }) => id === network.self || status === 'left')
       // The leave goes on if its caller goes away.
-      const moved = node.moveData().then(apps => {
+      const moved = node.moveData(query.keepData !== undefined).then(apps => {
         node.requestStop({ leave: true })
         return apps
       })

@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs'
 import { readdir, rm, stat, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FleetError, type NodeId, toFleetError, type Use, useOf } from '../../../protocol/index.ts'
-import { erase, isArriving, isMoveUnderWay } from '../../../rollout/index.ts'
+import { type Digest, FleetError, type NodeId, toFleetError, type Use, useOf } from '../../../protocol/index.ts'
+import { erase, isArriving, isMoveUnderWay, isOver } from '../../../rollout/index.ts'
 import { exclusively } from '../../base/serial-queue.ts'
 import { PLAIN_FILES, readRecord, unlessMissing, writeDurably } from '../../base/state/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
@@ -40,6 +40,13 @@ const SILENCE_MS = 30_000
 const KEEP_MS = 10 * 60_000
 const WAIT_MS = 1_000
 const MIB = 1024 * 1024
+
+export interface Admission {
+  readonly image: Digest
+  /** Unset if the host has a permit for a rollout that lists it. */
+  readonly mustBePlaced: boolean
+  onWait(reason: string): void
+}
 
 interface Session {
   readonly move: Move
@@ -84,11 +91,7 @@ export class Arrivals {
     this.changed = Promise.withResolvers()
   }
 
-  async admit(
-    app: string,
-    { mustBePlaced, onWait }: { mustBePlaced: boolean; onWait(reason: string): void },
-    signal: AbortSignal,
-  ): Promise<void> {
+  async admit(app: string, { image, mustBePlaced, onWait }: Admission, signal: AbortSignal): Promise<void> {
     const { moves, network } = this.parts.context
     this.waiting.add(app)
     try {
@@ -103,6 +106,9 @@ export class Arrivals {
     if (moves.app(app).moves === undefined) return
     if (mustBePlaced && !(await moves.isPlacedNow(app, network.self)))
       throw new FleetError('conflict', 'its data has not moved to this host')
+    const { target, phase } = moves.app(app)
+    if (mustBePlaced && isOver(phase) && target?.image !== image)
+      throw new FleetError('conflict', 'another release has been deployed meanwhile')
     await this.settle()
   }
 
@@ -144,7 +150,9 @@ export class Arrivals {
     signal: AbortSignal,
     fill: (work: string, target: string) => Promise<void>,
   ): Promise<void> {
-    const content = { id: move.id, apps: [...move.apps], stack, volumes: [] }
+    const reported = this.parts.context.node.directory.find(move.from)?.layers ?? []
+    const completed = move.apps.filter(app => reported.some(each => each.layer === app && each.completed === 'program'))
+    const content = { id: move.id, apps: [...move.apps], stack, volumes: [], completed }
     const { mounted } = await this.releasesOf(content, signal)
     await this.assertVacant(content)
     await this.settle()
@@ -298,8 +306,11 @@ export class Arrivals {
     for (const replacement of await this.replacementsOf(directory, complete)) {
       const { from, to } = replacement
       await assertNoLink(from)
-      if (existsSync(from) && existsSync(to) && !(await isRenamed(replacement)))
-        await assertRoom(context, to, await diskUse(from, context.signal))
+      if (!existsSync(from) || !existsSync(to) || (await isRenamed(replacement))) continue
+      // What is on a disk of its own is overwritten instead of being put aside.
+      if (move.apps.some(app => context.moves.lost().includes(app)) && (await volumeContents(to)) !== 'none')
+        throw new FleetError('refused', `${to} has the newer data from before a failover; move those files away first`)
+      await assertRoom(context, to, await diskUse(from, context.signal))
     }
     await writeDurably(join(directory, COMPLETE), JSON.stringify(complete))
     await context.moves.propose({ ...move, step: 'commit', name: context.hostName }, context.signal)
@@ -357,6 +368,11 @@ export class Arrivals {
     await claim()
     if ((await volumeContents(replacedOf(directory))) !== 'none')
       await setAside(context, apps[0]!, replacedOf(directory))
+    for (const app of content.completed.filter(app => apps.includes(app))) {
+      const [control, image] = [context.drivers.get(app)?.dataControl, context.moves.app(app).target?.image]
+      if (control === undefined) throw new FleetError('unavailable', `this host has no layer ${app} yet`)
+      if (image !== undefined) await control.markCompleted(image)
+    }
     await rm(join(directory, COMPLETE))
     await erase(directory)
     context.node.audit.note({ kind: 'data', subject: apps[0]!, text: `took over ${apps.join(', ')} with the data` })

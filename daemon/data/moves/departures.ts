@@ -1,7 +1,7 @@
 // Moves apps off this host with their data, when a plan asks for that or the host leaves, and ends interrupted moves.
 import { existsSync } from 'node:fs'
 import { backoffMs, FleetError, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import { isMoveUnderWay, movesWithData, outcomeOfMove } from '../../../rollout/index.ts'
+import { hasOnlyCopy, isMoveUnderWay, movesWithData, outcomeOfMove } from '../../../rollout/index.ts'
 import { exclusively } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
 import { type DataHold, possibleStacksOf, resolved, StackData } from '../../host/drivers/index.ts'
@@ -67,6 +67,16 @@ export class Departures {
     return this.setsToEvacuate().flatMap(namesOf)
   }
 
+  /** Those of them whose data would be lost with this host's disk. A path of the host may be on shared storage. */
+  atRisk(): string[] {
+    const { moves, host } = this.parts.context
+    const isLocal = ({ driver, image }: DataSet['lead']): boolean =>
+      driver.data?.report()?.hidden === undefined &&
+      driver.data?.report() !== undefined &&
+      !moves.writesToHost(host.manifestOf(image))
+    return this.setsToEvacuate().flatMap(({ writers }) => writers.filter(isLocal).map(({ name }) => name))
+  }
+
   /** Moves all data that another host can take. Returns the apps that stay. Throws if a move keeps failing. */
   async evacuate(outer: AbortSignal): Promise<string[]> {
     const signal = AbortSignal.any([outer, this.parts.context.signal])
@@ -116,8 +126,10 @@ export class Departures {
 
   private setsToEvacuate(): DataSet[] {
     const { context, sets } = this.parts
-    const isBound = ({ name, driver }: DataSet['lead']): boolean =>
-      driver.data?.report() !== undefined && movesWithData(context.moves.app(name), context.network.self)
+    const isBound = ({ name, driver }: DataSet['lead']): boolean => {
+      const [app, data, { self }] = [context.moves.app(name), driver.data?.report(), context.network]
+      return data !== undefined && (movesWithData(app, self) || (hasOnlyCopy(app, self) && !data.hidden))
+    }
     const bound = sets.recent().filter(({ writers }) => writers.some(isBound))
     return [...new Map(bound.map(set => [namesOf(set)[0], set])).values()]
   }
@@ -217,7 +229,8 @@ export class Departures {
     const path = host.dataDirectory(app)
     if (drivers.get(app)?.current().digest !== undefined || this.unmovable.has(app) || !existsSync(path)) return
     await operations.run([app], async () => {
-      if (!context.moves.lost().includes(app)) return
+      // An operator may have put files there, to run the app on them.
+      if (!context.moves.lost().includes(app) || (await host.dataOwners?.inspect(app)) === 'restored') return
       const stacks = possibleStacksOf(app).map(stack => StackData.beside(path, stack))
       const volumes = stacks.flatMap(stack => stack.usedBy(app).map(name => stack.volume(name)))
       const isInUse = (volume: string): boolean =>

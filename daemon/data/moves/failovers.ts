@@ -1,7 +1,7 @@
 // Takes over the apps of a lost host from their newest snapshot. That is a move without the old host, which stays the
 // owner until the commit, and so keeps the apps if it returns before then.
 import { FleetError, LIMITS, type RepositoryView, type SnapshotView, toFleetError } from '../../../protocol/index.ts'
-import { isMoveUnderWay } from '../../../rollout/index.ts'
+import { type App, isMoveUnderWay } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Failover, Move } from '../context.ts'
 import { listData } from '../listing.ts'
@@ -24,14 +24,20 @@ interface Candidate {
   readonly snapshot: SnapshotView
 }
 
-/** Prefers the lost host's own snapshots, since an earlier owner may have taken newer ones of data that was given up. */
-function newestOf(repositories: readonly RepositoryView[], { apps, from }: Failover): Candidate | undefined {
-  const rank = ({ repository }: Candidate): number => Number(repository.owner.node === from)
+/** Looks among the lost host's snapshots, and those of the data that it took over. Other hosts' are of data that was given up. */
+function newestOf(
+  repositories: readonly RepositoryView[],
+  { apps, from }: Failover,
+  { moves }: App,
+): Candidate | undefined {
+  const arrival = moves?.arrived.find(({ node }) => node === from)
+  const isOfThisData = ({ repository: { owner }, snapshot }: Candidate): boolean =>
+    owner.node === from || (owner.node === arrival?.from && snapshot.at <= arrival.at)
   return repositories
     .filter(repository => !repository.isDamaged && apps.every(app => repository.apps.includes(app)))
     .flatMap(repository => repository.snapshots.map(snapshot => ({ repository, snapshot })))
-    .filter(({ snapshot }) => snapshot.kind === 'files' && snapshot.hosts.length > 0)
-    .sort((a, b) => rank(a) - rank(b) || a.snapshot.at - b.snapshot.at)
+    .filter(each => each.snapshot.kind === 'files' && each.snapshot.hosts.length > 0 && isOfThisData(each))
+    .sort((a, b) => a.snapshot.at - b.snapshot.at)
     .at(-1)
 }
 
@@ -71,7 +77,8 @@ export class Failovers {
     const { moves, node, network, signal } = this.parts.context
     const { apps, from } = failover
     await assertRestic(signal)
-    const found = newestOf((await listData(this.parts, node.labels().group, apps[0], signal)).repositories, failover)
+    const { repositories } = await listData(this.parts, node.labels().group, apps[0], signal)
+    const found = newestOf(repositories, failover, moves.app(apps[0]!))
     if (found === undefined) throw new FleetError('not-found', 'no host that is up has a snapshot of it')
     const id = 1 + Math.max(...apps.map(name => moves.app(name).moves?.last ?? 0))
     const move = { id, apps, from, to: network.self, isFailover: true } as const

@@ -60,10 +60,11 @@ export class Moves {
     for (const app of moves.lost()) this.perform(`put aside the data of ${app}`, () => this.departures.keepLost(app))
   }
 
-  /** The old host ends a failover by returning. */
+  /** The old host ends a failover by taking its lease again. */
   private isAbandoned({ id, apps: [app], from, to, isFailover }: Move): boolean {
-    const { network, drivers } = this.parts.context
-    if (from === network.self) return !this.departures.isSending(app!, id)
+    const { network, drivers, moves } = this.parts.context
+    if (from === network.self)
+      return isFailover ? moves.app(app!).lease?.holder === from : !this.departures.isSending(app!, id)
     if (!isFailover) return drivers.has(app!) && this.isGone(from)
     return to === network.self ? !this.failovers.isRunning(app!, id) : this.isGone(to)
   }

@@ -49,7 +49,16 @@ export class Sending {
       let bytes = 0
       for (const path of paths) bytes += await diskUse(path, signal)
       await context.moves.propose({ ...move, step: 'begin' }, signal)
-      const content = { id: move.id, apps: [...move.apps], stack: set.stack ?? null, volumes: [...set.volumes.keys()] }
+      const completed = set.writers
+        .filter(({ driver }) => driver.settings().completed === 'program')
+        .map(({ name }) => name)
+      const content = {
+        id: move.id,
+        apps: [...move.apps],
+        stack: set.stack ?? null,
+        volumes: [...set.volumes.keys()],
+        completed,
+      }
       await peers.ask(move.to, OFFER, { ...content, bytes }, signal).catch(error => this.blamePeer(error))
       this.watch(signal).catch(error => this.mayBeCommitted || failed.abort(error))
       const operation: Operation = { signal, report: progress => report({ ...progress, totalBytes: bytes }) }
@@ -114,6 +123,9 @@ export class Sending {
       reason: `it is moving to ${this.nameOf(to)}`,
       move: { ...this.move, apps: [...this.move.apps], paths: [...paths] },
     }
+    const images = ({ writers }: DataSet): string => writers.map(({ image }) => image).join()
+    if (images(this.parts.sets.demand(this.ref.app)) !== images(this.set))
+      throw new FleetError('conflict', 'a deploy has changed the apps that use the data')
     const stops = await Promise.allSettled(this.set.writers.map(({ control }) => control.hold(hold)))
     for (const stop of stops) if (stop.status === 'rejected') throw stop.reason
     const { changing } = await copier.pass({ stillSince: wallClock() }, bytes => report({ step, bytes }))

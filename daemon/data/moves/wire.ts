@@ -21,6 +21,8 @@ export const contentSchema = z.object({
   stack: label.nullable(),
   /** The names of the stack's volumes that the apps mount. */
   volumes: z.array(z.string().max(255)).max(MAX_VOLUMES),
+  /** The apps whose programs have completed, and must not run on the data again. */
+  completed: z.array(label).max(LIMITS.layers),
 })
 export type Content = z.infer<typeof contentSchema>
 

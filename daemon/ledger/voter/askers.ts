@@ -1,10 +1,12 @@
 import { assertMayOrder, type NodeId, openOrder, type Plan, toFleetError } from '../../../protocol/index.ts'
 import {
   type Asker,
+  appState,
   forbidden,
   type LedgerAction,
   type LedgerValue,
   layerOf,
+  matchesPlacement,
   rostersOf,
 } from '../../../rollout/index.ts'
 import { positionVacatedBy } from '../../cluster/members/predecessors.ts'
@@ -13,7 +15,7 @@ import { mayOmitSignature } from '../legacy/unsigned-orders.ts'
 
 /**
  * Returns this voter's reason for refusing to propose a member's action, or undefined if the action is allowed. `read`
- * fetches the ledger value, which is needed only to check an operator's order.
+ * fetches the ledger value, which is needed only to check an operator's order or a failover.
  */
 export type CheckAsker = (
   from: NodeId,
@@ -22,7 +24,7 @@ export type CheckAsker = (
   read: () => Promise<LedgerValue | null>,
 ) => Promise<string | undefined>
 
-export function createAskerCheck({ trust, directory, plans, log }: LedgerContext): CheckAsker {
+export function createAskerCheck({ trust, directory, plans, log, selectors }: LedgerContext): CheckAsker {
   function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
     const roster = (): Plan['roster'] => (value === null ? [] : rostersOf(value, plans.get))
     return {
@@ -41,6 +43,10 @@ export function createAskerCheck({ trust, directory, plans, log }: LedgerContext
           return toFleetError(error).message
         }
       },
+      matches(app) {
+        const [placement, member] = [value && appState(value, app).placement, directory.find(node)]
+        return placement !== null && member !== undefined && matchesPlacement(placement, selectors.labelsOf(member))
+      },
       isAbsent: other => !['alive', 'suspect'].includes(directory.find(other)?.status ?? ''),
       vacatedBy: successor => positionVacatedBy(successor, roster(), directory),
     }
@@ -48,7 +54,10 @@ export function createAskerCheck({ trust, directory, plans, log }: LedgerContext
 
   return async (from, group, action, read) => {
     const signed = (action.type === 'start' && action.supersedes) || action
-    const value = 'order' in signed && signed.order !== undefined ? await read() : null
+    const failingOver = action.type === 'move' && action.step === 'begin' && action.isFailover ? action.apps : []
+    const value = ('order' in signed && signed.order !== undefined) || failingOver.length > 0 ? await read() : null
+    if (value !== null)
+      await selectors.compileSelectors(failingOver.map(app => appState(value, app).placement?.tags ?? []))
     const reason = forbidden(group, action, askerOf(from, group, value))
     if (reason !== undefined)
       log.debug(

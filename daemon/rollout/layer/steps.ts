@@ -57,7 +57,7 @@ export function createLayerSteps(
     if (driver.current().digest !== undefined) return undefined
     const onWait = (reason: string): void => progress.entered('waiting', reason)
     try {
-      await init.appData?.admit(layer, { mustBePlaced: shared.intent === null, onWait }, signal)
+      await init.appData?.admit(layer, { image, mustBePlaced: shared.intent === null, onWait }, signal)
       await init.leases?.admit(layer, onWait, signal)
       return undefined
     } catch (error) {

@@ -1,5 +1,13 @@
 import type { Digest, Manifest } from '../../../protocol/index.ts'
-import { type AppState, activePhase, appState, isForward, placedHosts, placementAfter } from '../../../rollout/index.ts'
+import {
+  type AppState,
+  activePhase,
+  appState,
+  isForward,
+  matchesPlacement,
+  placedHosts,
+  placementAfter,
+} from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { DataLedger } from '../../data/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -35,7 +43,10 @@ export function createDataLedger(
       const [value, app] = [ledger.known(labels().group), stateOf(name)]
       const plan = activePlan(app)?.body
       if (value === undefined || app === undefined || directory.find(node)?.group !== value.group) return false
-      if (app.moves?.current?.isFailover && app.moves.current.to === node) return true
+      if (app.moves?.current?.isFailover && app.moves.current.to === node) {
+        await compileSelectors([app.placement?.tags ?? []])
+        return app.placement !== null && matchesPlacement(app.placement, labelsOf(directory.find(node)!))
+      }
       if (orHasData && app.data?.hosts.some(host => host.node === node)) return true
       const placements = [...(app.target === null ? [] : [app]), ...(plan ? [placementAfter(app, plan)] : [])]
       await compileSelectors(placements.map(({ placement }) => placement?.tags ?? []))

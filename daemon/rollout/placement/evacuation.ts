@@ -39,7 +39,7 @@ export interface Evacuation {
   moveData(signal?: AbortSignal): Promise<string[]>
   /** The apps that `moveData` has not moved yet, and how far it is. */
   dataProgress(): { readonly apps: string[]; readonly text: string }
-  /** Like `beforeLeave`, for a host whose disk is about to be deleted. It waits until all data that can move has moved. */
+  /** Like `beforeLeave`, for a host whose disk is about to be deleted. It waits until no data would be lost with that. */
   beforeRetirement(): Promise<void>
   /** Undoes `beforeLeave`: the host stops reporting that it is leaving. */
   stay(): void
@@ -158,7 +158,9 @@ export function createEvacuation(
       for (const { signal } = leaving; !signal.aborted; await pause(RETRY_MS, signal))
         try {
           await moveData()
-          return await beforeLeave()
+          const left = init.data().departures.atRisk()
+          if (left.length === 0) return await beforeLeave()
+          log.error(`this host is not replaced while it has the data of ${left.join(', ')}; move or undeploy that app`)
         } catch (error) {
           log.error({ err: error }, 'this host cannot be replaced until its data has moved; retrying')
         }

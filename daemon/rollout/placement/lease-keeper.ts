@@ -29,7 +29,7 @@ export class LeaseKeeper {
   private lastError = ''
 
   constructor(private readonly init: LeaseKeeperInit) {
-    this.holder = new LeaseHolder(init.node)
+    this.holder = new LeaseHolder(init.node, init.control.fence.limits)
   }
 
   /** Ends when the app is no longer exclusive, or has left this host. */
@@ -46,12 +46,13 @@ export class LeaseKeeper {
     const { node, control, isInstalled } = this.init
     const { fence } = control
     const wish = this.wish()
-    if (wish !== undefined) this.asking ??= this.ask(wish)?.finally(() => (this.asking = undefined))
+    // An app that has just become exclusive goes on while its first request is answered.
+    if (wish?.type === 'hold' && !fence.isRequired) this.holder.limits = limitsOf(sinceBootMs(), wish.ms)
+    const send = wish && this.asking === undefined ? this.question(wish) : undefined
     if (wish?.type === 'yield') await fence.close()
-    else if (wish?.type === 'hold' && !fence.isRequired)
-      // An app that has just become exclusive goes on while its first request is answered.
-      await fence.extend(limitsOf(sinceBootMs(), wish.ms))
-    else if (fence.isRequired) await fence.extend(this.holder.limits())
+    else if (fence.isRequired || wish?.type === 'hold')
+      await fence.extend(wish?.type === 'hold' ? this.holder.limits : fence.limits)
+    if (send !== undefined) this.asking = send().finally(() => (this.asking = undefined))
     if (fence.allowsRun) this.hasStopped = false
     const wasClosed = !fence.allowsRun
     this.applying ??= control
@@ -73,13 +74,14 @@ export class LeaseKeeper {
     return wish?.type === 'hold' && !this.init.isInstalled() && !this.isStarting ? { type: 'yield' } : wish
   }
 
-  private ask(wish: LeaseWish): Promise<void> | undefined {
+  /** Returns a function that asks the voters what is due, if anything is. */
+  private question(wish: LeaseWish): (() => Promise<void>) | undefined {
     const { control, lease, read, propose } = this.init
     // The value that this host knows may be older than its lease.
     if (wish.type === 'none' && control.fence.isRequired)
-      return read().then(isCurrent => void (isCurrent && this.init.wish()?.type === 'none' && control.fence.lift()))
+      return async () => void ((await read()) && this.init.wish()?.type === 'none' && control.fence.lift())
     const request = this.holder.next(sinceBootMs(), wish, lease(), this.hasStopped || wish.type === 'none')
-    return request && propose(request).then(outcome => this.holder.answered(sinceBootMs(), request, outcome))
+    return request && (async () => this.holder.answered(sinceBootMs(), request, await propose(request)))
   }
 
   private fail(error: unknown): false {

@@ -31,7 +31,7 @@ import { recordData } from './data.ts'
 import { isForHost, permitFor } from './grant.ts'
 import { claim, finish, withoutOldRuns } from './jobs.ts'
 import { applyLease } from './lease.ts'
-import { applyMove } from './moves.ts'
+import { applyMove, withRequiredFeature } from './moves.ts'
 import { abort, pause, promote, resume, undo } from './orders.ts'
 import {
   advance,
@@ -96,7 +96,7 @@ export function applyToApps(ledger: AppLedger, action: FormatAction, plans: Plan
     return refuse('turn', 'a required rollout plan has not reached this node yet')
   const moved = transition(ledger, action, plans)
   if (isRefusal(moved)) return moved
-  const result = 'now' in action ? settleStacks(moved, action.now) : moved
+  const result = withRequiredFeature('now' in action ? settleStacks(moved, action.now) : moved)
   // Job actions do not count as progress, or a frequent job would hide that the group's rollouts have stalled.
   const progressAt = 'now' in action && !('job' in action) ? action.now : ledger.progressAt
   return refuseIfFull(result, action) ?? { ...result, version: ledger.version + 1, progressAt }

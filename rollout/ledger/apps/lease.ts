@@ -1,8 +1,14 @@
 // The lease of an exclusive app. Its host stops the app before the lease can expire, so two hosts never run it (D2).
+import type { Placement } from '../../../protocol/index.ts'
 import { isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import type { ActionOf, AppLedger, Lease, Refusal } from '../state/value.ts'
 import { stateOf, withState } from './app.ts'
+
+/** The lease of an app whose failover is `never`. */
+const DEFAULT_LEASE_MS = 60_000
+
+export const leaseTimeOf = ({ failover }: Placement): number => failover ?? DEFAULT_LEASE_MS
 
 export const NO_LEASE: Lease = { holder: null, count: 0, ms: 0 }
 
@@ -19,6 +25,5 @@ export function applyLease(ledger: AppLedger, action: ActionOf<'lease'>): AppLed
   if (step !== 'take') return becomes({ holder: null, ms: 0, ...(step === 'expire' && { expiredOn: node }) })
   if (isWrittenOff(ledger, node) || ![app.assignment, app.incoming].some(hosts => hosts?.includes(node)))
     return refuse('conflict', `${app.layer} is not assigned to this host`)
-  // The host may miss the answer, and go on relying on the longer time.
-  return becomes({ holder: node, ms: Math.max(ms, lease.ms) })
+  return becomes({ holder: node, ms })
 }

@@ -1,5 +1,5 @@
 // Records the move of apps and their data to another host. The commit is the one instant at which the owner changes (D3).
-import type { NodeId, Plan } from '../../../protocol/index.ts'
+import { MOVES_FEATURE, type NodeId, type Plan } from '../../../protocol/index.ts'
 import { isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import { activePhase, isForward, isOver } from '../rules/stages.ts'
@@ -8,6 +8,7 @@ import type { ActionOf, App, AppLedger, AppState, Moves, PlanLookup, Refusal } f
 import { stateOf, withState } from './app.ts'
 import { MAX_DATA_HOSTS } from './data.ts'
 import { lastCompleted } from './history.ts'
+import { leaseTimeOf } from './lease.ts'
 import { giveUpWithoutPause, MAX_DETAIL, unstalled } from './progress.ts'
 
 type Move = ActionOf<'move'>
@@ -44,7 +45,9 @@ export function applyMove(ledger: AppLedger, action: Move, plans: PlanLookup): A
 
   if (step === 'cancel') {
     const isAskedFor = (app: AppState): boolean => action.failure !== undefined && isPlanned(app, action, plans)
-    const affected = apps.filter(app => open.includes(app) || isAskedFor(app))
+    const isMeant = (app: AppState): boolean =>
+      open.includes(app) && app.moves!.current!.isFailover === action.isFailover
+    const affected = apps.filter(app => isMeant(app) || isAskedFor(app))
     if (affected.length === 0) return refuse('unchanged', 'the move has already ended')
     return update(affected, (app, plan) => cancelled(app, plan, action))
   }
@@ -54,7 +57,7 @@ export function applyMove(ledger: AppLedger, action: Move, plans: PlanLookup): A
   if (isStale) return refuse('stale', 'the move has already ended')
   const obstacle = obstacleTo(ledger, apps, action, plans)
   if (obstacle !== undefined) return refuse('conflict', obstacle)
-  if (step === 'commit') return update(apps, (app, plan) => committed(app, plan, action))
+  if (step === 'commit') return update(apps, (app, plan) => committed(withoutRollout(app, plans), plan, action))
   return update(apps, app => ({
     ...app,
     moves: {
@@ -92,6 +95,17 @@ function obstacleTo(ledger: AppLedger, apps: readonly AppState[], move: Move, pl
   return undefined
 }
 
+/** A rollout that went on after a failover would give the app back to the lost host, and to its outdated data. */
+function withoutRollout(app: AppState, plans: PlanLookup): AppState {
+  const { from, isFailover } = app.moves!.current!
+  if (!isFailover || !isForward(activePhase(app))) return app
+  return giveUpWithoutPause(app, plans(app.plan!)!.body, {
+    code: 'host-failed',
+    node: from,
+    detail: 'the app has failed over from it',
+  })
+}
+
 const ended = ({ current: _, ...moves }: Moves): Moves => moves
 
 function cancelled(app: AppState, plan: Plan | undefined, move: Move): AppState {
@@ -101,7 +115,7 @@ function cancelled(app: AppState, plan: Plan | undefined, move: Move): AppState 
   return giveUpWithoutPause(after, plan, { code: 'host-failed', node: move.from, detail })
 }
 
-function committed(app: AppState, plan: Plan | undefined, { id, from, to, name = '' }: Move): AppState {
+function committed(app: AppState, plan: Plan | undefined, { id, from, to, name = '', now }: Move): AppState {
   const holders = (app.data?.hosts ?? []).filter(({ node }) => node !== to)
   const assignment = (app.assignment ?? hostsWithoutAssignment(app, plan, from))
     .filter(node => node !== from && node !== to)
@@ -119,9 +133,15 @@ function committed(app: AppState, plan: Plan | undefined, { id, from, to, name =
       ...app.data,
       hosts: isListed ? hosts : [...hosts, { node: to, name, hidden: true as const }].slice(0, MAX_DATA_HOSTS),
     },
-    moves: { ...ended(app.moves!), arrived: [...arrived, { node: to, id }], lost: lost.slice(-MAX_DATA_HOSTS) },
-    // The old host has stopped the app, and starts it only if the move is cancelled.
-    ...(app.lease && { lease: { holder: null, count: app.lease.count + 1, ms: 0 } }),
+    moves: {
+      ...ended(app.moves!),
+      arrived: [...arrived, { node: to, id, from, at: now }],
+      lost: lost.slice(-MAX_DATA_HOSTS),
+    },
+    // The old host has stopped the app. Should the new one fail before it renews the lease, that expires like any other.
+    ...(app.placement?.exclusive && {
+      lease: { holder: to, count: (app.lease?.count ?? 0) + 1, ms: leaseTimeOf(app.placement) },
+    }),
   }
 }
 
@@ -132,4 +152,19 @@ function hostsWithoutAssignment({ data }: AppState, plan: Plan | undefined, from
   return [
     ...new Set([from, ...staying, ...moves.map(move => move.from), ...(data?.hosts ?? []).map(({ node }) => node)]),
   ]
+}
+
+/** Ends the move of an app that gets a new rollout, since the release and the volumes that it was begun with may change. */
+export const withoutMove = (app: AppState): AppState =>
+  app.moves?.current === undefined || app.moves.current.isFailover ? app : { ...app, moves: ended(app.moves) }
+
+/** A voter that knows neither moves nor leases would start such an app elsewhere, so it must refuse the ledger. */
+export function withRequiredFeature(ledger: AppLedger): AppLedger {
+  const isNeeded = ledger.apps.some(
+    ({ placement, lease, moves }) => placement?.exclusive || lease?.holder || moves?.current,
+  )
+  const { requires: before = [], ...rest } = ledger
+  if (isNeeded === before.includes(MOVES_FEATURE)) return ledger
+  const requires = isNeeded ? [...before, MOVES_FEATURE] : before.filter(name => name !== MOVES_FEATURE)
+  return { ...rest, ...(requires.length > 0 && { requires }) }
 }

@@ -8,6 +8,7 @@ import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
 import { budgetAfter } from './budget.ts'
 import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
 import { withoutOldRuns } from './jobs.ts'
+import { withoutMove } from './moves.ts'
 import { advance, withoutWrittenOff } from './progress.ts'
 import { unfinishedDeploys } from './stack-state.ts'
 import { settled, termsOf } from './target.ts'
@@ -45,7 +46,7 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
   if (refusal !== undefined) return refusal
   const none = emptyBits(roster.length)
   const begun: AppState = {
-    ...app,
+    ...withoutMove(app),
     generation,
     plan: id,
     phase: phaseOf(body, 0),

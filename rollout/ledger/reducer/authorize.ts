@@ -3,7 +3,7 @@ import type { NodeId, Order, Statement } from '../../../protocol/index.ts'
 import type { VoterState } from '../paxos/acceptor.ts'
 import type { VoterReply, VoterRequest } from '../paxos/messages.ts'
 import { genesis } from '../single-rollout/value.ts'
-import { type LedgerAction, type LedgerValue, UNHEALTHY } from '../state/value.ts'
+import { type ActionOf, type LedgerAction, type LedgerValue, UNHEALTHY } from '../state/value.ts'
 
 // Authorizes ledger requests. Only voters write to the ledger. Other members send their actions to a voter, and may act
 // only for themselves or with a signed order.
@@ -18,6 +18,8 @@ export interface Asker {
    * Parses an order and verifies that its signer has authority over this ledger. Returns an error message on failure.
    */
   openOrder(bytes: Uint8Array): Statement<Order> | string
+  /** Whether the member matches an app's placement. */
+  matches?(app: string): boolean
   /** Whether a node is neither alive nor suspect, in which case another node may take its roster position. */
   isAbsent(node: NodeId): boolean
   /**
@@ -52,11 +54,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
         : 'a member may not act as the replacement for a host that is still alive'
     case 'move': {
       if (!asker.isInGroup) return `the voter does not recognise this node as a member of group ${group}`
-      const { step, from, to, failure, isFailover } = action
-      const allowed = { begin: isFailover ? to : from, commit: to, cancel: failure === undefined ? asker.node : from }[
-        step
-      ]
-      return allowed === asker.node ? undefined : 'a member may take only its own part in a move'
+      return mayTakePart(action, asker) ? undefined : 'a member may take only its own part in a move'
     }
     case 'lease':
       if (action.step === 'expire') return 'only a voter may make a lease expire'
@@ -82,6 +80,14 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     default:
       return action satisfies never
   }
+}
+
+function mayTakePart({ step, apps, from, to, failure, isFailover }: ActionOf<'move'>, asker: Asker): boolean {
+  if (step === 'commit') return asker.node === to
+  if (step === 'begin')
+    return isFailover ? asker.node === to && apps.every(app => asker.matches?.(app)) : asker.node === from
+  if (failure !== undefined) return asker.node === from
+  return asker.node === from || asker.node === to || asker.isAbsent(isFailover ? to : from)
 }
 
 function unordered(group: string, action: Extract<LedgerAction, { type: Order['verb'] }>, asker: Asker) {

@@ -278,8 +278,13 @@ export interface Moves {
   readonly last: number
   /** Set while that move is neither committed nor cancelled. */
   readonly current?: { readonly from: NodeId; readonly to: NodeId; readonly isFailover?: true | undefined } | undefined
-  /** The hosts that got the app by a move, and the id of that move. */
-  readonly arrived: readonly { readonly node: NodeId; readonly id: number }[]
+  /** The hosts that got the app by a move, each with that move's id, old host and time. */
+  readonly arrived: readonly {
+    readonly node: NodeId
+    readonly id: number
+    readonly from: NodeId
+    readonly at: Millis
+  }[]
   /** The hosts that the app has failed over from, which may have newer data. */
   readonly lost?: readonly NodeId[] | undefined
 }

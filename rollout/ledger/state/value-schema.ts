@@ -199,7 +199,7 @@ const app = z
         last: count,
         current: z.looseObject({ from: node, to: node, isFailover: z.literal(true).optional() }).optional(),
         lost: z.array(node).max(MAX_DATA_HOSTS).optional(),
-        arrived: z.array(z.looseObject({ node, id: count })).max(2 * LIMITS.replicas),
+        arrived: z.array(z.looseObject({ node, id: count, from: node, at: fields.time })).max(2 * LIMITS.replicas),
       })
       .optional(),
     history: historyOf(reason).max(MAX_APP_HISTORY),

@@ -211,8 +211,8 @@ export type LedgerAction =
       readonly pins?: Placement | undefined
     }
   /**
-   * The old host begins a move, and the new host commits it once it has the data. `name` is the new host's. Any host
-   * of the group may cancel it. With `failure`, the old host also fails the rollout that has asked for it. The new host
+   * The old host begins a move, and the new host commits it once it has the data. `name` is the new host's. Either may
+   * cancel it, and so may others if the one that drives it is absent. With `failure`, the old host also fails the rollout that has asked for it. The new host
    * begins a failover itself, once the old one's lease has expired.
    */
   | {

@@ -139,5 +139,7 @@ describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, 
     ])
     expect(processesOf(hosts[from]!, 'app')).toEqual(before)
     await untilAlive(hosts[0], 3)
+    const kept = await hosts[from]!.ctl('leave', '--keep-data')
+    expect([kept.code, kept.stderr]).toEqual([0, expect.stringContaining('the data of app has not moved')])
   })
 })

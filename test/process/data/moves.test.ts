@@ -88,6 +88,14 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     expect(await sh(DESCRIBE, dataOf(hosts[0], 'odd'))).toBe(before)
   })
 
+  test('a program that has completed does not run again on its next host', async () => {
+    const run = { command: 'echo ran >> "$FLEET_DATA/runs"', restart: 'never' }
+    expectExit(await deployScript(box, hosts[0], 'seed', '', { run }), 0)
+    await hasData('seed', 'n1')
+    await ctl('move', 'seed', '--to', 'n0')
+    expect(readFileSync(dataOf(hosts[0], 'seed', 'runs'), 'utf8')).toBe('ran\n')
+  })
+
   test('a drain leaves the data where it is, unless it asks for a move', async () => {
     const [from] = await app.serving()
     await ctl('node', 'drain', `n${from}`)
@@ -108,7 +116,7 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
   test('leave says so if no host can take the data', async () => {
     const [from] = await app.serving()
     const result = await hosts[from!]!.ctl('leave')
-    expect(result.stderr).toContain("no other host can take notes; keep this host's disk")
+    expect(result.stderr).toContain("the data of notes has not moved to another host; keep this host's disk")
     expect(existsSync(join(dataOf(hosts[from!]!, 'notes'), 'journal'))).toBe(true)
   })
 })

@@ -85,7 +85,7 @@ export class World {
       isRunning: false,
       data: at === 0 ? 0 : undefined,
       fence: { stopAt: 0, killAt: 0 },
-      holder: new LeaseHolder(node),
+      holder: new LeaseHolder(node, { stopAt: 0, killAt: 0 }),
       isAsking: false,
       life: 0,
       frozenUntil: 0,
@@ -124,7 +124,12 @@ export class World {
     if (kind === 0) host.cutOffUntil = until
     else host.frozenUntil = until
     if (kind === 2)
-      Object.assign(host, { holder: new LeaseHolder(host.node), isAsking: false, work: undefined, life: host.life + 1 })
+      Object.assign(host, {
+        holder: new LeaseHolder(host.node, host.fence),
+        isAsking: false,
+        work: undefined,
+        life: host.life + 1,
+      })
   }
 
   private vote(): void {
@@ -155,9 +160,11 @@ export class World {
   }
 
   private keepLease(host: Host, app: App): void {
-    const wish = leaseWishOf(app, [], knownPlans, host.node)
+    // Deploys change the failover time now and then.
+    const placement = { ...app.placement!, failover: this.now % 80_000 < 40_000 ? LEASE_MS : 3 * LEASE_MS }
+    const wish = leaseWishOf({ ...app, placement }, [], knownPlans, host.node)
     const request = host.isAsking ? undefined : host.holder.next(this.clock(host), wish, app.lease, !host.isRunning)
-    host.fence = wish.type === 'hold' ? (host.holder.limits() ?? host.fence) : { ...host.fence, stopAt: 0 }
+    host.fence = wish.type === 'hold' ? host.holder.limits : { ...host.fence, stopAt: 0 }
     if (request === undefined) return
     host.isAsking = true
     this.propose(host, { type: 'lease', app: 'app', node: host.node, ...request }, outcome => {

@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { fields } from '../../../../protocol/index.ts'
+import { type Digest, fields } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import type { Workload } from '../workload.ts'
 import type { Fence } from './fence.ts'
@@ -38,9 +38,11 @@ export interface DataControl {
   heldFor(): DataHold | undefined
   /** Call during a hold, when other files have been put in place. */
   replaced(): Promise<void>
-  readonly fence: Pick<Fence, 'isRequired' | 'allowsRun' | 'extend' | 'close' | 'lift'>
+  readonly fence: Pick<Fence, 'isRequired' | 'allowsRun' | 'limits' | 'extend' | 'close' | 'lift'>
   /** Stops all that the app runs if its fence has closed, and starts the program if it has opened. */
   applyFence(): Promise<void>
+  /** Call before a release first starts here, if its program has completed on the host that the data comes from. */
+  markCompleted(image: Digest): Promise<void>
   /** Ends any hold, and starts the program. */
   release(): Promise<void>
 }

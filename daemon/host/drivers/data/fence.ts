@@ -67,8 +67,8 @@ const bootId = (): string => readFileSync('/proc/sys/kernel/random/boot_id', 'la
 export class Fence {
   /** Whether the app may run only under a lease. It outlasts the daemon. */
   isRequired: boolean
+  limits = CLOSED
   private readonly path: string
-  private limits = CLOSED
   private guard: number | undefined
   private written: string | undefined
 
@@ -89,8 +89,8 @@ export class Fence {
   }
 
   /** Lets the app run until `stopAt`, and has it killed at `killAt`. Call it often, to keep the targets current. */
-  extend(limits?: Limits): Promise<void> {
-    return exclusively(this.path, () => this.store(limits ?? this.limits))
+  extend(limits: Limits): Promise<void> {
+    return exclusively(this.path, () => this.store(limits))
   }
 
   /** Keeps the app from starting until `extend`. An earlier deadline for its end still holds. */

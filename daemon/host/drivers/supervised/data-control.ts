@@ -1,4 +1,4 @@
-import { FleetError } from '../../../../protocol/index.ts'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import type { DataControl, DataHold } from '../data/control.ts'
 import type { FenceTargets } from '../data/fence.ts'
@@ -92,6 +92,10 @@ export class SupervisedDataControl implements DataControl {
       this.wasAllowed = isAllowed
       context.changed()
     })
+  }
+
+  markCompleted(image: Digest): Promise<void> {
+    return this.layer.outcomes.complete(image)
   }
 
   heldFor(): DataHold | undefined {

@@ -64,6 +64,10 @@ export class Outcomes {
     return outcome
   }
 
+  complete(image: Digest): Promise<void> {
+    return this.set(image, COMPLETED)
+  }
+
   forget(image: Digest): Promise<void> {
     return this.set(image, undefined)
   }
