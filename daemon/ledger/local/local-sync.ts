@@ -1,6 +1,5 @@
-import { backoffMs, type Digest, type Plan, type Selector, type Statement } from '../../../protocol/index.ts'
+import { backoffMs, type Digest, type Plan, type Statement } from '../../../protocol/index.ts'
 import {
-  type HostLabels,
   isPostponed,
   type LedgerValue,
   type LocalState,
@@ -16,7 +15,7 @@ import {
 } from '../../../rollout/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { LedgerContext } from '../context.ts'
+import type { LedgerContext, Selectors } from '../context.ts'
 import type { GroupLedgers } from '../group-ledgers.ts'
 import type { LocalLedgerStore } from './local-ledger.ts'
 
@@ -43,12 +42,6 @@ export interface LocalSync {
   /** Loads the local ledgers from disk. */
   start(): Promise<void>
   stop(): void
-}
-
-/** Compiles selectors and matches them against a host's tags. */
-export interface Selectors {
-  compileSelectors(selectors: readonly Selector[]): Promise<void>
-  labelsOf(host: { readonly name: string; readonly tags: Readonly<Record<string, string>> }): HostLabels
 }
 
 export interface LocalSyncInit {

@@ -56,7 +56,7 @@ export function createAskerCheck({ trust, directory, plans, log, selectors }: Le
     const signed = (action.type === 'start' && action.supersedes) || action
     const failingOver = action.type === 'move' && action.step === 'begin' && action.isFailover ? action.apps : []
     const value = ('order' in signed && signed.order !== undefined) || failingOver.length > 0 ? await read() : null
-    if (value !== null)
+    if (value !== null && failingOver.length > 0)
       await selectors.compileSelectors(failingOver.map(app => appState(value, app).placement?.tags ?? []))
     const reason = forbidden(group, action, askerOf(from, group, value))
     if (reason !== undefined)

@@ -1,4 +1,4 @@
-import { cpSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { cpSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { erase } from '../../../rollout/index.ts'
@@ -51,26 +51,27 @@ async function reset(host: number, kept: string[], group = 'web'): Promise<void>
   await untilAlive(hosts[0], 3)
 }
 
-test('a new placement that leaves the data behind needs a copy of the data, or --allow-data-loss', async () => {
+test('data that cannot move needs a copy on the new host, or --allow-data-loss', async () => {
   const db = testDatabase(box, 'moved')
   const on = (host: string, ...flags: string[]) => db.deploy(hosts[0], { placement: { hosts: [host] } }, ...flags)
   expectExit(await on('n1'), 0)
   await untilSeenOn('moved', 'n1')
 
+  await ctl('undeploy', 'moved')
   const refused = await on('n2')
   expectExit(refused, 5)
   expect(refused.stderr).toMatch(/moved would run without its data, which is on n1.*--allow-data-loss/s)
   expect(db.everStarted()).toEqual(['n1: web data from n1'])
-
-  await ctl('undeploy', 'moved')
-  expectExit(await on('n2'), 5)
   cpSync(dataOf(1, 'moved'), dataOf(2, 'moved'), { recursive: true })
   expectExit(await on('n2'), 0)
   await db.runsAs('n2: web data from n1')
   await untilSeenOn('moved', 'n2')
 
-  // n1 still has its files, but they are outdated now.
-  expectExit(await on('n1'), 5)
+  // n1 still has its files, but they are outdated now, and a move puts them aside.
+  writeFileSync(join(dataOf(2, 'moved'), 'newer'), '')
+  expectExit(await on('n1'), 0)
+  expect(readdirSync(dataOf(1, 'moved'))).toContain('newer')
+  await untilSeenOn('moved', 'n1')
   expectExit(await on('n0', '--allow-data-loss'), 0)
   await db.runsAs('n0: web data from n0')
 

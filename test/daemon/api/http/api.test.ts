@@ -376,6 +376,7 @@ test('the OpenAPI document lists every route with its parameters and body', asyn
     'placement',
     'assignment',
     'allowDataLoss',
+    'moveData',
     'supersedes',
     'select',
   ])
