@@ -98,10 +98,10 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
 
   test('a drain leaves the data where it is, unless it asks for a move', async () => {
     const [from] = await app.serving()
-    await ctl('node', 'drain', `n${from}`)
+    await ctl('node', 'drain', `n${from}`, '--reason', 'new disk')
     await ctl('node', 'undrain', `n${from}`)
     await app.isWholeOn(from!)
-    await app.underLoad(() => ctl('node', 'drain', `n${from}`, '--with-data'))
+    await app.underLoad(() => ctl('node', 'drain', `n${from}`, '--reason', 'new disk', '--with-data'))
     await app.isWholeOn(3 - from!)
     await ctl('node', 'undrain', `n${from}`)
   })
@@ -110,7 +110,7 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     const [from] = await app.serving()
     await app.underLoad(() => succeeds(hosts[from!]!, 'leave'))
     await app.isWholeOn(3 - from!)
-    expect(await succeeds(hosts[3 - from!]!, 'audit')).toMatch(/took over notes/)
+    expect(await succeeds(hosts[3 - from!]!, 'audit', 'list', '--kind', 'data')).toMatch(/took over notes/)
   })
 
   test('leave says so if no host can take the data', async () => {
