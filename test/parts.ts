@@ -10,7 +10,7 @@ const PARTS: Readonly<Record<string, RegExp>> = {
   docs: /^test\/docs\//,
   compat: /^test\/compat\//,
   packages: /^test\/(packaging\/|cli\/(connection\/ssh|hosts)\/|process\/(drivers\/agent|rebuild|upgrade))/,
-  deploy: /^test\/process\/(apps|data|deploy|isolation|placement)\//,
+  deploy: /^test\/(process\/(apps|data|deploy|isolation|placement)|netns\/data)\//,
   images: /^test\/(cli\/images\/|process\/(image|bundles|corrupting-peer|oci|swarm))/,
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
   rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,

@@ -24,6 +24,11 @@ const isFinal = ({ code }: FleetError): boolean => ['refused', 'no-space', 'unau
 
 const namesOf = ({ writers }: DataSet): string[] => writers.map(({ name }) => name)
 
+function hasVisibleData({ driver }: DataSet['lead']): boolean {
+  const data = driver.data?.report()
+  return data !== undefined && !data.hidden
+}
+
 export class Departures {
   /** By the name of each app that is being moved. */
   private readonly sending = new Map<string, Move>()
@@ -70,10 +75,8 @@ export class Departures {
   /** Those of them whose data would be lost with this host's disk. A path of the host may be on shared storage. */
   atRisk(): string[] {
     const { moves, host } = this.parts.context
-    const isLocal = ({ driver, image }: DataSet['lead']): boolean =>
-      driver.data?.report()?.hidden === undefined &&
-      driver.data?.report() !== undefined &&
-      !moves.writesToHost(host.manifestOf(image))
+    const isLocal = (writer: DataSet['lead']): boolean =>
+      hasVisibleData(writer) && !moves.writesToHost(host.manifestOf(writer.image))
     return this.setsToEvacuate().flatMap(({ writers }) => writers.filter(isLocal).map(({ name }) => name))
   }
 
@@ -126,9 +129,10 @@ export class Departures {
 
   private setsToEvacuate(): DataSet[] {
     const { context, sets } = this.parts
-    const isBound = ({ name, driver }: DataSet['lead']): boolean => {
-      const [app, data, { self }] = [context.moves.app(name), driver.data?.report(), context.network]
-      return data !== undefined && (movesWithData(app, self) || (hasOnlyCopy(app, self) && !data.hidden))
+    // An app that has no data yet moves in the same way, since it may write some when it stops, as Redis does.
+    const isBound = (writer: DataSet['lead']): boolean => {
+      const [app, { self }] = [context.moves.app(writer.name), context.network]
+      return movesWithData(app, self) || (hasOnlyCopy(app, self) && hasVisibleData(writer))
     }
     const bound = sets.recent().filter(({ writers }) => writers.some(isBound))
     return [...new Map(bound.map(set => [namesOf(set)[0], set])).values()]

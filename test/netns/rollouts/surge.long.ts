@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { MembersResult, RolloutStatusView } from '../../../protocol/index.ts'
-import { deployOf, POLL, running } from '../../process/apps/support.ts'
+import { deployOf, POLL, running, startsOf } from '../../process/apps/support.ts'
 import { expectExit } from '../../process/deploy/fleet.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
@@ -155,6 +155,22 @@ test.skipIf(skip)(
       /"layer":"worker"[^\n]*the program was stopped.*layer host: going out of service/s,
     )
     await expect.poll(() => running(daemons(), 'worker'), POLL).toEqual(['v1'])
+  },
+  1_800_000,
+)
+
+test.skipIf(skip)(
+  'moves an app with its data before the host that has the data is replaced',
+  async () => {
+    const placement = { replicas: 1, failover: 'never' }
+    expectExit(await office.ctl(...deployOf(box, 'store', 'v1', { placement })), 0)
+    const daemons = (): Daemon[] => [...cloud.hosts.values()].map(({ daemon }) => daemon!)
+    const [written] = daemons().flatMap(daemon => startsOf(daemon, 'store'))
+    await build('v6')
+    expect(await start('v6', '--max-unavailable', '3')).toMatchObject({ code: 0 })
+    await allRun('v6')
+    await expect.poll(() => running(daemons(), 'store'), POLL).toEqual(['v1'])
+    expect(daemons().flatMap(daemon => startsOf(daemon, 'store'))[0]).toEqual(written)
   },
   1_800_000,
 )

@@ -6,7 +6,7 @@ import { lacks } from '../../support/needs.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
 import { type JournalApp, journalApp } from './journal-app.ts'
-import { dataOf, deployScript, sh, succeeds } from './support.ts'
+import { dataOf, deployScript, processesOf, sh, succeeds } from './support.ts'
 
 const ODD_FILES = `
 mkdir -p odd/empty; cd odd
@@ -106,17 +106,28 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     await ctl('node', 'undrain', `n${from}`)
   })
 
-  test('leave moves the data first', async () => {
+  test('leave moves the data first, also of an app that has not written any yet', async () => {
     const [from] = await app.serving()
+    const lastWords = `trap 'echo saved > state; exit' TERM; sleep 3600 & wait`
+    const deployCache = (...names: string[]) =>
+      deployScript(box, hosts[0], 'cache', lastWords, { placement: { replicas: 1, failover: 'never', hosts: names } })
+    expectExit(await deployCache(`n${from}`), 0)
+    expectExit(await deployCache('n1', 'n2'), 0)
+    expect(readdirSync(dataOf(hosts[from!]!, 'cache'))).toEqual([])
+
     await app.underLoad(() => succeeds(hosts[from!]!, 'leave'))
     await app.isWholeOn(3 - from!)
+    await expect.poll(() => processesOf(hosts[3 - from!]!, 'cache'), SOON).not.toEqual([])
+    expect(readFileSync(dataOf(hosts[3 - from!]!, 'cache', 'state'), 'utf8')).toBe('saved\n')
     expect(await succeeds(hosts[3 - from!]!, 'audit', 'list', '--kind', 'data')).toMatch(/took over notes/)
   })
 
   test('leave says so if no host can take the data', async () => {
     const [from] = await app.serving()
     const result = await hosts[from!]!.ctl('leave')
-    expect(result.stderr).toContain("the data of notes has not moved to another host; keep this host's disk")
+    expect(result.stderr).toMatch(
+      /the data of (cache, notes|notes, cache) has not moved to another host; keep this host's disk/,
+    )
     expect(existsSync(join(dataOf(hosts[from!]!, 'notes'), 'journal'))).toBe(true)
   })
 })
