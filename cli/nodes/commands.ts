@@ -156,7 +156,7 @@ export const MEMBERS: readonly Spec[] = [
   },
   {
     usage: 'leave',
-    summary: "Move this host's apps and their data away, leave the fleet, and stop the daemon",
+    summary: 'Move apps and data away, leave the fleet, and stop the daemon',
     flags: [{ flags: '--keep-data', help: 'move no data; its apps then wait for this host' }],
     example: `fleetctl leave
     other members see this node as left, not failed; if run locally, the command waits until everything has stopped`,

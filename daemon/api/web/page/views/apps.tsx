@@ -153,11 +153,11 @@ function Snapshots({ hosts }: { hosts: readonly AppHost[] }) {
 }
 
 function Placed({ placement, hosts }: { placement: Placement; hosts: readonly AppHost[] }) {
-  const { replicas, tags, failover } = placement
+  const { replicas, tags, failover, exclusive } = placement
   const missing = (replicas ?? 1) - hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
   return (
     <p class="quiet payload">
-      {replicas === null ? 'Every host' : plural(replicas, 'replica')}
+      {replicas === null ? 'Every host' : plural(replicas, exclusive ? 'exclusive replica' : 'replica')}
       {placement.hosts.length > 0 && ` among ${placement.hosts.join(', ')}`}
       {tags.length > 0 && ` with ${tags.map(pair => pair.join('=')).join(' ')}`}
       {replicas !== null &&
