@@ -102,6 +102,10 @@ export const placementSchema = z.object({
 })
 export type Placement = z.infer<typeof placementSchema>
 
+/** Whether an app must stay with its data. With no placement, or a failover time and no snapshots, it may start empty. */
+export const isPinned = (placement: Placement | null | undefined): boolean =>
+  placement?.failover === null || placement?.fromSnapshot === true
+
 /** A signed rollout: which layer of which nodes moves to which image, and how. */
 export const planSchema = z
   .object({

@@ -3,6 +3,7 @@
 import {
   capabilitiesOf,
   FleetError,
+  isPinned,
   isReachable,
   isUndeployment,
   type NodeId,
@@ -18,7 +19,6 @@ import {
   dataLeftBehind,
   dataRecordOf,
   isDataOutOfUse,
-  isPinned,
   type LocalData,
   type PlacedHosts,
   reasonToAwaitData,

@@ -1,6 +1,6 @@
 // Keeps an app with its data (invariant D1). Hosts report the data on their disks, and the ledger remembers it, so that
 // it is still known when such a host is down or gone.
-import { type LayerData, type NodeId, type Placement, type Plan, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
+import { isPinned, type LayerData, type NodeId, type Plan, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
 import { MAX_DATA_HOSTS } from '../ledger/apps/data.ts'
 import { completed, isGone, lastCompleted } from '../ledger/apps/history.ts'
 import type { App, DataHost, DataRecord, PlanLookup } from '../ledger/state/value.ts'
@@ -66,10 +66,6 @@ function withinLimit(hosts: readonly DataHost[], stateOf: PlacedHosts['stateOf']
 
 const oldestFirst = (a: DataReport, b: DataReport): number =>
   (a.data?.since ?? 0) - (b.data?.since ?? 0) || (a.node < b.node ? -1 : 1)
-
-/** Whether an app must stay with its data. With no placement, or a failover time and no snapshots, it may start empty. */
-export const isPinned = (placement: Placement | null | undefined): boolean =>
-  placement?.failover === null || placement?.fromSnapshot === true
 
 /** Whether an app has a failover time only by default, and has since turned out to have data. */
 export function shouldPin(app: App, plans: PlanLookup, { hosts }: DataRecord): boolean {

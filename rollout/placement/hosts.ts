@@ -1,12 +1,19 @@
 import { isDeepStrictEqual } from 'node:util'
-import { capabilitiesOf, LIMITS, layerLimitIn, type Millis, type NodeId, type Placement } from '../../protocol/index.ts'
+import {
+  capabilitiesOf,
+  isPinned,
+  LIMITS,
+  layerLimitIn,
+  type Millis,
+  type NodeId,
+  type Placement,
+} from '../../protocol/index.ts'
 import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import { coversHost } from '../ledger/state/state.ts'
 import type { App, Permit } from '../ledger/state/value.ts'
 import { GOING_DOWN, type ListedMember } from '../members.ts'
 import { assignReplicas, isSettled, type ReplicaHost } from './assign.ts'
-import { isPinned } from './data.ts'
 import { dataOf, type MembersView } from './data-hosts.ts'
 import { matchesPlacement } from './match.ts'
 import { lacksMemoryFor, lacksMemoryToDeploy } from './memory.ts'

@@ -1,6 +1,6 @@
 // Decides which hosts run an app. Pure: voters commit what `assignReplicas` returns, and each host applies `isPlaced`.
 export { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
-export { isPinned, type LocalData } from './data.ts'
+export type { LocalData } from './data.ts'
 export { dataLossOf, dataOf, dataProblemOf, installRefusal, placedHosts, rolloutFor } from './data-hosts.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
 export { LeaseHolder, type LeaseRequest, type LeaseWish, leaseWishOf, limitsOf, MIN_LEASE_MS } from './lease.ts'

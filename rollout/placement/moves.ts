@@ -1,10 +1,9 @@
 // Decides when an app's data moves to another host, and to which. daemon/data/moves carries that out.
-import { capabilitiesOf, isReachable, type NodeId, type Plan } from '../../protocol/index.ts'
+import { capabilitiesOf, isPinned, isReachable, type NodeId, type Plan } from '../../protocol/index.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import type { App } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
 import { assignReplicas, hasRoom, type ReplicaHost } from './assign.ts'
-import { isPinned } from './data.ts'
 import { dataOf, type MembersView, placedHosts } from './data-hosts.ts'
 import { type PlacementView, replicaHosts } from './hosts.ts'
 import { volumePartners } from './volumes.ts'

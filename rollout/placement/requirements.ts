@@ -2,12 +2,12 @@
 // placed on the host.
 
 import type { Digest, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import { isPinned } from '../../protocol/index.ts'
 import { isOver } from '../ledger/rules/stages.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import { rosterIndex } from '../ledger/state/roster.ts'
 import type { App, LedgerValue } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
-import { isPinned } from './data.ts'
 import { type HostLabels, isPlaced } from './match.ts'
 
 /** A range of ports that a release is certain to bind on its host. */

@@ -1,5 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { dataOf, deployScript, processesOf } from '../process/data/support.ts'
 import { expectExit, untilAlive, webFleet } from '../process/deploy/fleet.ts'
@@ -13,8 +12,7 @@ let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]
 let row: string
 const SCRIPT = '[ -e row ] || date +%N > row'
-const deployOn = (placement: object, ...flags: string[]) =>
-  deployScript(box, hosts[0], 'notes', SCRIPT, { placement }, ...flags)
+const deployOn = (placement: object) => deployScript(box, hosts[0], 'notes', SCRIPT, { placement })
 const refusal = (message: RegExp) => ({ code: 5, stderr: expect.stringMatching(message) })
 const rowOn = (index: number): string => readFileSync(dataOf(hosts[index]!, 'notes', 'row'), 'utf8')
 async function upgrade(index: number): Promise<void> {
@@ -46,19 +44,10 @@ test('once all hosts have upgraded, the data that fleetd 0.3 stored moves', asyn
   expect(rowOn(2)).toBe(row)
 })
 
-test('a changed placement that fleetctl 0.3 deploys moves the data', async () => {
-  const old = operator(V0_3.fleetctl, box, hosts[0])
-  expectExit(await deployOn({ hosts: ['n1'] }, '--dry-run'), 0)
-  expectExit(await old.run('deploy', join(box.dir, 'apps', 'notes')), 0)
-  expect(rowOn(1)).toBe(row)
-  expect(existsSync(dataOf(hosts[2]!, 'notes', 'row'))).toBe(false)
-  expectExit(await old.run('status', 'notes'), 0)
-})
-
 test('leave of fleetctl 0.3 moves the data', async () => {
   expectExit(await deployOn({ replicas: 1, failover: 'never' }), 0)
-  expectExit(await operator(V0_3.fleetctl, box, hosts[1]!).run('leave'), 0)
+  expectExit(await operator(V0_3.fleetctl, box, hosts[2]!).run('leave'), 0)
   await expect
-    .poll(() => [0, 2].filter(at => processesOf(hosts[at]!, 'notes').length > 0).map(rowOn), SOON)
+    .poll(() => [0, 1].filter(at => processesOf(hosts[at]!, 'notes').length > 0).map(rowOn), SOON)
     .toEqual([row])
 })

@@ -279,12 +279,15 @@ test('once every host is upgraded, the apps of 0.3 still have their users and th
   await nextRun(hosts[2], 'db')
 })
 
-test('the data that a database wrote under 0.3 keeps either fleetctl from starting it elsewhere', async () => {
+test('the data that a database wrote under 0.3 keeps fleetctl 0.3 from starting it elsewhere, and moves for the new one', async () => {
   const moved = deployOf('db', '4', { placement: { replicas: 1, hosts: [hosts[1].name] } })
-  for (const ctl of [oldCtl(hosts[2]), newCtl(hosts[2])])
-    expect(await ctl.run(...moved)).toMatchObject({
-      code: 5,
-      stderr: expect.stringContaining(`db would run without its data, which is on ${hosts[0].name}`),
-    })
+  expect(await oldCtl(hosts[2]).run(...moved)).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining(`db would run without its data, which is on ${hosts[0].name}`),
+  })
   expect(startsOf(hosts[1], 'db')).toEqual([])
+
+  expect((await newCtl(hosts[2]).run(...moved, '--dry-run')).stdout).toContain(`data moves from: ${hosts[0].name}`)
+  await succeeds(newCtl(hosts[2]), ...moved)
+  expectStarts(hosts[1], 'db', ['1', '2', '2', '3', '1', '4', '4'])
 })

@@ -1,6 +1,6 @@
 // Decides what a deploy does. Nothing here reads or writes anything, not even the clock.
 
-import { type AppView, FleetError } from '../../../protocol/index.ts'
+import { type AppView, FleetError, isPinned } from '../../../protocol/index.ts'
 import { plural, size } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { fileChangeLines } from '../file/mounted-files.ts'
@@ -177,7 +177,7 @@ function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readines
   return {
     type: 'changes',
     warnings: deviceWarnings(facts, hosts, rolloutOptions),
-    summary: differencesOf(facts, readiness),
+    summary: differencesOf(facts, readiness, rolloutOptions),
     operations: [
       { type: 'report', output: { json: identityOf(facts, true), lines } },
       { type: 'roll-out', rollout },
@@ -201,14 +201,22 @@ function makesItsOwnCopy(
 }
 
 /** Describes how the release differs from what the group runs. */
-function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size }: Readiness): Output {
+function differencesOf(
+  facts: Facts,
+  { hosts, uploadBytes = facts.manifest.size }: Readiness,
+  { allowDataLoss }: RolloutStartOptions,
+): Output {
   const { group, manifest, running, app, placement, fileChanges = [] } = facts
   const mounted = fileChanges.length === 0 ? {} : { fileChanges }
   const changes = changesBetween(running, manifest).filter(change => !isDerived(change))
   const filesChanged = running?.index !== manifest.index
   const names = hosts.map(({ name }) => name)
   const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)
-  const placed = placementLines(facts).length === 0 ? {} : { placement, stopping }
+  // The preflight check has refused the deploy if any of this data cannot move.
+  const isMoving = isPinned(placement) && !allowDataLoss && names.some(name => !app?.data?.hosts.includes(name))
+  const movingData = isMoving ? stopping.filter(name => app?.data?.hosts.includes(name)) : []
+  const placed =
+    placementLines(facts).length === 0 ? {} : { placement, stopping, ...(movingData.length > 0 && { movingData }) }
   return {
     json: { ...identityOf(facts, true), hosts: names, ...placed, filesChanged, ...mounted, uploadBytes, changes },
     lines: [
@@ -216,6 +224,7 @@ function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size 
       `hosts: ${listed(names)}`,
       ...placementLines(facts),
       ...(stopping.length === 0 ? [] : [`stops on: ${listed(stopping)}`]),
+      ...(movingData.length === 0 ? [] : [`data moves from: ${listed(movingData)}`]),
       `files: ${filesChanged ? `${size(manifest.size)}, of which ${size(uploadBytes)} to upload` : 'unchanged'}`,
       ...fileChangeLines(fileChanges).map(line => `  ${line}`),
       `settings:${changes.length === 0 ? ' unchanged' : ''}`,

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import {
   FleetError,
+  isPinned,
   isReachable,
   layerLimitIn,
   maximumOfLayers,
@@ -15,7 +16,6 @@ import {
   dataLossOf,
   dataOf,
   groupMovesData,
-  isPinned,
   isPlaced,
   isWrittenOff,
   type ListedMember,

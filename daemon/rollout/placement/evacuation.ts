@@ -1,4 +1,5 @@
-import { type App, appsOf, canVacate, isPinned, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { isPinned } from '../../../protocol/index.ts'
+import { type App, appsOf, canVacate, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { AppData } from '../../data/index.ts'
