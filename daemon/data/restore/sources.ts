@@ -9,6 +9,7 @@ import {
   type SnapshotSource,
   type Statement,
   sha256,
+  toFleetError,
   type Use,
 } from '../../../protocol/index.ts'
 import { keyFromShares } from '../../../rollout/index.ts'
@@ -94,12 +95,22 @@ export class Sources {
     const { store } = this
     const [before, hadFiles] = [store.get(source.repository), store.get(source.repository)?.hasFiles]
     try {
-      const { repository, key } = await this.fetch(source, access, unpacking.operation)
+      const { repository, key, damage } = await this.fetch(source, access, unpacking.operation)
       const bytes = repository.catalog.snapshots.find(({ id }) => id === source.snapshot)?.bytes ?? 0
       const known = { bytes, isOwn: store.isOwn(repository) }
-      await repository.withClone(clone =>
-        this.restore(localRepository(clone, key, unpacking.work), source.snapshot, known, unpacking),
-      )
+      await repository
+        .withClone(clone =>
+          this.restore(localRepository(clone, key, unpacking.work), source.snapshot, known, unpacking),
+        )
+        .catch(error => {
+          if (damage === undefined || toFleetError(error).code !== 'unavailable' || unpacking.operation.signal.aborted)
+            throw error
+          const remedy = `choose another from "fleetctl data list ${source.app}"`
+          throw new FleetError(
+            damage.code,
+            `snapshot ${source.snapshot.slice(0, 8)} is damaged: ${damage.message}; ${remedy}`,
+          )
+        })
       return usesOfCatalog(repository.catalog)
     } finally {
       if (before === undefined) await store.remove(source.repository)
@@ -130,7 +141,7 @@ export class Sources {
     source: FleetSource,
     access: SourceAccess,
     operation: Operation,
-  ): Promise<{ repository: Repository; key: Uint8Array }> {
+  ): Promise<{ repository: Repository; key: Uint8Array; damage: FleetError | undefined }> {
     const { context, store, peers } = this
     const { signal, report } = operation
     const lists = (statement: Statement<Catalog> | undefined): boolean =>
@@ -158,8 +169,8 @@ export class Sources {
     }
     report({ step: 'checking the snapshots' })
     // What is still damaged afterwards may not be part of this snapshot, and restic notices if it is.
-    await repair(context, peers, repository, { signal, isFull: isHere })
-    return { repository, key }
+    const { failure } = await repair(context, peers, repository, { signal, isFull: isHere })
+    return { repository, key, damage: failure }
   }
 
   private async findKey(

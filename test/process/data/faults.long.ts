@@ -254,7 +254,10 @@ describe.skipIf(lacks('restic', ...MOUNTS))('faults during snapshots and restore
     const newest = await sh('cd "$1"; ls -t snapshots/*/repo/data/*/* | sed -n 1,2p', diskOf(1))
     for (const { dir } of hosts)
       await sh('cd "$1"; for pack in $2; do printf X | dd of=$pack conv=notrunc status=none; done', dir, newest)
-    expectExit(await hosts[0].ctl('data', 'restore', 'app', id), 1)
+    expect(await hosts[0].ctl('data', 'restore', 'app', id)).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/snapshot \w+ is damaged: .*choose another/),
+    })
     expect([await content(), program()]).toEqual([newer, pid])
     expectExit(await hosts[0].ctl('data', 'verify', 'app'), 1)
 
