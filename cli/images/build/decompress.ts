@@ -112,6 +112,8 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
   if (needsDictionary)
     throw new UnsupportedCompression('zstd and a dictionary, which is not supported; compress it without one')
   if (windowBytes > MAX_ZSTD_WINDOW_BYTES) return yield* decodeWithProgram('zstd', path, 'a window over 128 MiB')
+  // The decoder would take anything that is no frame for the end of the file.
+  if (length === undefined) throw new Error('zstd cannot decode the data')
   const decoder = createZstdDecompress({ chunkSize: PIECE_BYTES })
   try {
     yield* pipeline(createReadStream(path, { end: length - 1 }), decoder, () => undefined)

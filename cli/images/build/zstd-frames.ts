@@ -10,8 +10,8 @@ const RLE_BLOCK = 1
 const MAX_PADDING_BYTES = 1024 * 1024
 
 export interface ZstdFrames {
-  /** The file's length without the zeros that follow the last frame. */
-  readonly length: number
+  /** The file's length without the zeros that follow the last frame. Undefined if it does not end with a frame or those. */
+  readonly length: number | undefined
   /** The largest window of any frame. */
   readonly windowBytes: number
   readonly needsDictionary: boolean
@@ -20,7 +20,7 @@ export interface ZstdFrames {
 /** Returns `length` bytes from a position, with zeros past the end of the file. */
 type Read = (at: number, length: number) => Buffer
 
-/** Describes a file's frames up to the first that is malformed. Reporting that one is left to the decoder. */
+/** Describes a file's frames up to the first that is malformed. */
 export function zstdFramesOf(path: string): ZstdFrames {
   const file = openSync(path, 'r')
   try {
@@ -48,7 +48,7 @@ function walk(size: number, read: Read): ZstdFrames {
     else break
   }
   const isPadded = at < size && size - at <= MAX_PADDING_BYTES && read(at, size - at).every(byte => byte === 0)
-  return { length: isPadded ? at : size, windowBytes, needsDictionary }
+  return { length: isPadded || at === size ? at : undefined, windowBytes, needsDictionary }
 }
 
 function headerOf(head: Buffer) {

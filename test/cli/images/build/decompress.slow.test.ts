@@ -64,6 +64,7 @@ describe.skipIf(lacks('xz', 'zstd', 'pzstd'))('what xz and zstd write', () => {
     ['zstd --long=28 | head -c 20000', /zstd cannot decode it \(.*premature end\)/],
     ['xz -1 | head -c 20000', /damaged or incomplete \(xz cannot decode the data\)/],
     ['zstd | head -c 20000', /damaged or incomplete \(zstd cannot decode the data\)/],
+    [`${FIRST_PART} | zstd; zstd | tail -c +2`, /damaged or incomplete \(zstd cannot decode the data\)/],
     ['zstd; echo rubbish', /damaged or incomplete \(zstd cannot decode the data\)/],
   ])('"%s" is refused', async (command, message) => {
     await expect(hashIn(packedBy(command), 'release')).rejects.toThrow(message)
