@@ -39,7 +39,7 @@ for word; do
   iproute) names="$names iproute2" ;;
   iptables-nft) names="$names iptables" ;;
   wireguard-tools) names="$names wireguard-tools wireguard-go" ;;
-  podman | netavark | catatonit | nftables) names="$names $word" ;;
+  podman | netavark | catatonit | nftables | restic) names="$names $word" ;;
   *) echo "No match for argument: $word" >&2; exit 1 ;;
   esac
 done

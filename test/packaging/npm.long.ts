@@ -93,9 +93,9 @@ test(
     const pnpm = [join(dir, 'pnpm/node_modules/.bin/pnpm'), '--store-dir', join(dir, 'pnpm-store')]
     await run(dir, [...pnpm, 'add', '--global', await packed()], {
       PNPM_HOME: home,
-      PATH: `${home}:${process.env.PATH}`,
+      PATH: `${home}/bin:${process.env.PATH}`,
     })
-    expect(await deployHello(home)).toMatchObject({ answer: 'Hello from alone\n' })
+    expect(await deployHello(join(home, 'bin'))).toMatchObject({ answer: 'Hello from alone\n' })
   },
   TIMEOUT_MS,
 )

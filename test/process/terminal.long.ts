@@ -70,6 +70,7 @@ const READING: Readonly<Record<string, Reading>> = {
   ps: { args: of('ps'), json: ['instances[0].name'], table: true },
   status: { args: of('status'), json: ['apps'] },
   jobs: { args: of('jobs', 'app', ...group), json: ['jobs'] },
+  'data list': { args: of('data', 'list', 'app', ...group), json: ['snapshots'] },
   'secret list': { args: of('secret', 'list', ...group), json: ['secrets'] },
   promises: { args: of('promises'), json: ['promises'] },
   'image inspect': { args: of('image', 'inspect', NEWER), json: ['manifest.labels.team', 'digest'] },
@@ -99,7 +100,7 @@ const READING: Readonly<Record<string, Reading>> = {
 
 /** The commands that this file does not run, because they change state or print output for parsing or copying. */
 const OTHERS =
-  'deploy scale restart rollback undeploy logs run init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add add-host rm rm-host use|secret set import rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy scale move restart rollback undeploy logs run init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add add-host rm rm-host use|secret set import rm|data approve delete export import restore snapshot verify|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')
