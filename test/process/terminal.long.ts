@@ -70,7 +70,7 @@ const READING: Readonly<Record<string, Reading>> = {
   ps: { args: of('ps'), json: ['instances[0].name'], table: true },
   status: { args: of('status'), json: ['apps'] },
   jobs: { args: of('jobs', 'app', ...group), json: ['jobs'] },
-  'data list': { args: of('data', 'list', 'app', ...group), json: ['snapshots'] },
+  'data list': { args: of('data', 'list', 'app', ...group), json: ['repositories', 'kept'] },
   'secret list': { args: of('secret', 'list', ...group), json: ['secrets'] },
   promises: { args: of('promises'), json: ['promises'] },
   'image inspect': { args: of('image', 'inspect', NEWER), json: ['manifest.labels.team', 'digest'] },
