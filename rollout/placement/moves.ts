@@ -27,7 +27,15 @@ export function movesFor(view: MembersView, app: App, after: Placed, hosts: read
   if (app.target === null || app.placement === null || after.placement === null || !groupMovesData(view))
     return undefined
   const [before, placed] = [placedHosts(view, app), placedHosts(view, after)]
-  const holders = dataOf(view, app).hosts.filter(({ node }) => placed.stateOf(node) !== 'gone')
+  const known = dataOf(view, app).hosts
+  // An app may have data that its host has not reported yet, or write its first as it stops.
+  const running = view.members.filter(
+    ({ id, layers }) =>
+      before.isPlaced(id) && layers.some(({ layer, state }) => layer === app.layer && state === 'running'),
+  )
+  const holders = (known.length > 0 ? known : running.filter(isReachable).map(({ id }) => ({ node: id }))).filter(
+    ({ node }) => placed.stateOf(node) !== 'gone',
+  )
   const leaving = holders.filter(({ node }) => !placed.isPlaced(node))
   const added = hosts.filter(member => isReachable(member) && !runs(member, app.layer) && !before.isPlaced(member.id))
   const canSend = (node: NodeId): boolean =>

@@ -4,6 +4,7 @@ import {
   FleetError,
   isDeployerPlan,
   isNodeVerb,
+  isPinned,
   type Millis,
   type NodeId,
   type Order,
@@ -19,6 +20,7 @@ import {
 import {
   type AppState,
   appState,
+  dataOf,
   isOver,
   type LedgerAction,
   type LedgerValue,
@@ -149,11 +151,17 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const { layer, placement, assignment, release, allowDataLoss, moveData = 'pinned' } = scope
     const app = appState(view.value, layer, plans.get)
     const first = await draftPlacement(view, app, placement, release, assignment)
-    if (first.dataLoss === undefined && moveData !== 'all') return first
+    const mayHaveData =
+      moveData === 'pinned' &&
+      app.target !== null &&
+      isPinned(first.change.placement) &&
+      dataOf(view, app).hosts.length === 0
+    if (first.dataLoss === undefined && moveData !== 'all' && !mayHaveData) return first
     const inGroup = members.all().filter(({ group }) => group === view.value.group)
     const restored = moveData === 'all' ? [] : await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
     const draft = await draftPlacement({ ...view, restored }, app, placement, release, assignment)
-    if (allowDataLoss !== undefined || (draft.dataLoss === undefined && moveData !== 'all')) return draft
+    const wantsMove = draft.dataLoss !== undefined || moveData === 'all' || (mayHaveData && restored.length === 0)
+    if (allowDataLoss !== undefined || !wantsMove) return draft
     await init.requirements.load(view.value)
     const moving = await draftPlacement(view, app, placement, release, assignment, moveData)
     if (moving.dataLoss !== undefined) throw moving.dataLoss

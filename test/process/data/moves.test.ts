@@ -13,6 +13,7 @@ mkdir -p odd/empty; cd odd
 head -c 3M /dev/urandom > random; ln random hard; ln -s /etc/passwd link; mkfifo fifo
 truncate -s 1G sparse; echo end >> sparse; echo x > "$(printf 'caf\\351')"
 chmod 2750 empty; chmod 400 random; chown 1234:5678 sparse; touch -d '2001-02-03 04:05:06.789' sparse`
+const SAVES_ON_EXIT = `trap 'echo saved > state; exit' TERM; sleep 3600 & wait`
 const DESCRIBE = `cd "$1/odd"; find . -printf '%p %y %m %U:%G %n %T@ %l\\n' | LC_ALL=C sort | cat -v; cksum random; [ "$(du -k sparse | cut -f1)" -lt 1000 ]`
 
 // The tests follow one app, in order.
@@ -23,6 +24,8 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)
   const hasData = (name: string, host: string) =>
     expect.poll(async () => (await appView(hosts[0], name)).data?.hosts, SOON).toEqual([host])
+  const deployLate = (name: string, host: string) =>
+    deployScript(box, hosts[0], `late-${name}`, SAVES_ON_EXIT, { placement: { hosts: [host], failover: 'never' } })
   beforeAll(async () => {
     box = await sandbox()
     hosts = await webFleet(box, 4)
@@ -96,6 +99,15 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     expect(readFileSync(dataOf(hosts[0], 'seed', 'runs'), 'utf8')).toBe('ran\n')
   })
 
+  test.each([
+    ['move', () => hosts[0].ctl('move', 'late-move', '--to', 'n0')],
+    ['deploy', () => deployLate('deploy', 'n0')],
+  ])('%s takes along the first data that an app writes as it stops', async (name, moveIt) => {
+    expectExit(await deployLate(name, 'n3'), 0)
+    expectExit(await moveIt(), 0)
+    expect(readFileSync(dataOf(hosts[0], `late-${name}`, 'state'), 'utf8')).toBe('saved\n')
+  })
+
   test('a drain leaves the data where it is, unless it asks for a move', async () => {
     const [from] = await app.serving()
     await ctl('node', 'drain', `n${from}`, '--reason', 'new disk')
@@ -108,9 +120,10 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
 
   test('leave moves the data first, also of an app that has not written any yet', async () => {
     const [from] = await app.serving()
-    const lastWords = `trap 'echo saved > state; exit' TERM; sleep 3600 & wait`
     const deployCache = (...names: string[]) =>
-      deployScript(box, hosts[0], 'cache', lastWords, { placement: { replicas: 1, failover: 'never', hosts: names } })
+      deployScript(box, hosts[0], 'cache', SAVES_ON_EXIT, {
+        placement: { replicas: 1, failover: 'never', hosts: names },
+      })
     expectExit(await deployCache(`n${from}`), 0)
     expectExit(await deployCache('n1', 'n2'), 0)
     expect(readdirSync(dataOf(hosts[from!]!, 'cache'))).toEqual([])
