@@ -12,7 +12,7 @@ export interface DataLedger {
   activePlan(app: string, generation: number, signal: AbortSignal): Promise<Statement<Plan> | undefined>
   /** Whether a host has a permit for the app's present rollout. It asks the voters. */
   hasBegun(app: string, signal: AbortSignal): Promise<boolean>
-  /** Whether the app is placed on a host, or is failing over to it. With `orHasData`, it is enough that it was, and has left data there. */
+  /** Whether the app is placed on a host, or is failing over to it. With `orHasData`, having left data there counts. */
   isPlaced(app: string, node: NodeId, orHasData?: true): Promise<boolean>
   /** The release that the app's hosts should run. */
   target(app: string, signal: AbortSignal): Promise<Manifest | undefined>

@@ -231,6 +231,8 @@ const checkedHostSchema = hostVerdictSchema.extend({
    */
   leftOut: z.enum(['down', 'too-old', 'out-of-range']).optional(),
   intermittent: z.literal(true).optional(),
+  /** The name of the host from which the app's data would move to this one. */
+  dataFrom: z.string().optional(),
 })
 export type CheckedHost = z.infer<typeof checkedHostSchema>
 

@@ -1,5 +1,6 @@
 // Decides when an app's data moves to another host, and to which. daemon/data/moves carries that out.
 import { capabilitiesOf, isPinned, isReachable, type NodeId, type Plan } from '../../protocol/index.ts'
+import { hasBit } from '../ledger/state/bits.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import type { App } from '../ledger/state/value.ts'
 import type { ListedMember } from '../members.ts'
@@ -19,30 +20,32 @@ export const groupMovesData = ({ value, members }: MembersView): boolean =>
 const runs = (member: ListedMember, app: string): boolean =>
   member.layers.some(({ layer, digest }) => layer === app && digest !== null)
 
+/** The ledger may know that a host has installed an app before gossip does. */
+function isInstalled({ plans }: MembersView, app: App, member: ListedMember): boolean {
+  const roster = app.phase === 'done' ? plans?.(app.plan!)?.body.roster : undefined
+  return runs(member, app.layer) || (roster?.includes(member.id) === true && hasBit(app.ok, roster.indexOf(member.id)))
+}
+
 /**
- * Pairs each host whose data a plan would leave behind with a host that the plan adds. Undefined unless all of that data
- * can move. `hosts` run the app once the plan is done.
+ * Pairs each host that a plan drops with a host that it adds. Undefined unless all known data can move. `hosts` run the
+ * app once the plan is done.
  */
 export function movesFor(view: MembersView, app: App, after: Placed, hosts: readonly ListedMember[]): Plan['moves'] {
   if (app.target === null || app.placement === null || after.placement === null || !groupMovesData(view))
     return undefined
   const [before, placed] = [placedHosts(view, app), placedHosts(view, after)]
-  const known = dataOf(view, app).hosts
-  // An app may have data that its host has not reported yet, or write its first as it stops.
-  const running = view.members.filter(
-    ({ id, layers }) =>
-      before.isPlaced(id) && layers.some(({ layer, state }) => layer === app.layer && state === 'running'),
-  )
-  const holders = (known.length > 0 ? known : running.filter(isReachable).map(({ id }) => ({ node: id }))).filter(
-    ({ node }) => placed.stateOf(node) !== 'gone',
-  )
-  const leaving = holders.filter(({ node }) => !placed.isPlaced(node))
+  const isDropped = (node: NodeId): boolean => placed.stateOf(node) !== 'gone' && !placed.isPlaced(node)
+  const withData = dataOf(view, app)
+    .hosts.map(({ node }) => node)
+    .filter(isDropped)
+  const senders = view.members
+    .filter(each => isReachable(each) && before.isPlaced(each.id) && isDropped(each.id) && isInstalled(view, app, each))
+    .map(({ id }) => id)
   const added = hosts.filter(member => isReachable(member) && !runs(member, app.layer) && !before.isPlaced(member.id))
-  const canSend = (node: NodeId): boolean =>
-    before.isPlaced(node) && view.members.some(each => each.id === node && isReachable(each) && runs(each, app.layer))
-  if (leaving.length === 0 || leaving.length > added.length || !leaving.every(({ node }) => canSend(node)))
-    return undefined
-  return leaving.map(({ node }, at) => ({ from: node, to: added[at]!.id }))
+  if (withData.length > added.length || !withData.every(node => senders.includes(node))) return undefined
+  // The other hosts may have data that they have not reported yet, or the app may write its first as it stops.
+  const leaving = [...new Set([...withData, ...senders])].slice(0, added.length)
+  return leaving.length === 0 ? undefined : leaving.map((from, at) => ({ from, to: added[at]!.id }))
 }
 
 /** Whether an app's replica leaves a host only together with its data. The voters move the others. */

@@ -115,11 +115,12 @@ function isNeededBy(plan: Plan, app: AppState, node: NodeId): boolean {
 /**
  * Decides the image for a host that the running rollout is not updating, such as one that joined late. A healthy host
  * waits for the outcome. A failing host switches at once, since it has nothing to lose and would otherwise count
- * against the rollout's limit on unavailable hosts.
+ * against the rollout's limit on unavailable hosts. But a host whose data moves must keep the earlier release, which the
+ * new host starts on that data.
  */
-function duringRollout({ now, app, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
-  const { image, previous, select = null, notAfter } = plan.body
-  const isSelected = selects(host, select)
+function duringRollout({ now, app, node, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
+  const { image, previous, select = null, notAfter, moves = [] } = plan.body
+  const isSelected = selects(host, select) && !moves.some(({ from }) => from === node)
   if (activePhase(app) === 'reversing') {
     const goesBack = current === image ? select !== null : isSelected && failing
     if (goesBack && previous !== null && previous !== current)

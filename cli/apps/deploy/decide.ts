@@ -1,6 +1,6 @@
 // Decides what a deploy does. Nothing here reads or writes anything, not even the clock.
 
-import { type AppView, FleetError, isPinned } from '../../../protocol/index.ts'
+import { type AppView, FleetError } from '../../../protocol/index.ts'
 import { plural, size } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { fileChangeLines } from '../file/mounted-files.ts'
@@ -177,7 +177,7 @@ function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readines
   return {
     type: 'changes',
     warnings: deviceWarnings(facts, hosts, rolloutOptions),
-    summary: differencesOf(facts, readiness, rolloutOptions),
+    summary: differencesOf(facts, readiness),
     operations: [
       { type: 'report', output: { json: identityOf(facts, true), lines } },
       { type: 'roll-out', rollout },
@@ -201,20 +201,14 @@ function makesItsOwnCopy(
 }
 
 /** Describes how the release differs from what the group runs. */
-function differencesOf(
-  facts: Facts,
-  { hosts, uploadBytes = facts.manifest.size }: Readiness,
-  { allowDataLoss }: RolloutStartOptions,
-): Output {
+function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size }: Readiness): Output {
   const { group, manifest, running, app, placement, fileChanges = [] } = facts
   const mounted = fileChanges.length === 0 ? {} : { fileChanges }
   const changes = changesBetween(running, manifest).filter(change => !isDerived(change))
   const filesChanged = running?.index !== manifest.index
   const names = hosts.map(({ name }) => name)
   const stopping = placement == null || app === undefined ? [] : hostsThatStop(app, hosts)
-  // The preflight check has refused the deploy if any of this data cannot move.
-  const isMoving = isPinned(placement) && !allowDataLoss && names.some(name => !app?.data?.hosts.includes(name))
-  const movingData = isMoving ? stopping.filter(name => app?.data?.hosts.includes(name)) : []
+  const movingData = hosts.flatMap(({ dataFrom }) => dataFrom ?? [])
   const placed =
     placementLines(facts).length === 0 ? {} : { placement, stopping, ...(movingData.length > 0 && { movingData }) }
   return {

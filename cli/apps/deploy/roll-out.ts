@@ -55,15 +55,15 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   return 1
 }
 
+export const moveLine = (app: string, from: string, to: string): string =>
+  `${app} moves with its data from ${from} to ${to}, and stops only while the last changes are copied`
+
 /** Says what becomes of the app on the hosts that a new placement leaves out. */
 export function departuresOf({ layer, stopping = [], moves = [], roster }: RolloutDraft): string[] {
   const nameOf = (id: NodeId): string => [...stopping, ...roster].find(({ node }) => node === id)?.name ?? id
   const stopped = stopping.filter(({ node }) => !moves.some(({ from }) => from === node)).map(({ name }) => name)
   return [
-    ...moves.map(
-      ({ from, to }) =>
-        `${layer} moves with its data from ${nameOf(from)} to ${nameOf(to)}, and stops only while the last changes are copied`,
-    ),
+    ...moves.map(({ from, to }) => moveLine(layer, nameOf(from), nameOf(to))),
     ...(stopped.length === 0
       ? []
       : [

@@ -2,9 +2,9 @@ import { type AppHost, type AppView, FleetError, type NodeId } from '../../../pr
 import type { Context } from '../../context.ts'
 import { findNode } from '../../nodes/find.ts'
 import { plain } from '../../output/text.ts'
-import { type RolloutStartOptions, readDraft } from '../../rollouts/start.ts'
+import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { listed, preflight } from '../deploy/preflight.ts'
-import { departuresOf, isUnderWay, optionsOfLastDeploy, rollOut } from '../deploy/roll-out.ts'
+import { isUnderWay, moveLine, optionsOfLastDeploy, rollOut } from '../deploy/roll-out.ts'
 import { requireApp, settledTarget } from '../group.ts'
 import { requireManifest, signerFor } from './operate.ts'
 
@@ -48,12 +48,12 @@ export async function move(
   const hosts = await preflight(context, { group, layer: name, ...scope }, await requireManifest(context, target))
   if (!hosts.some(({ node }) => node === next.id))
     throw refusal(`${next.name} does not match its placement, or lacks the memory or a port for it`)
-  const { draft } = await readDraft(context, { group, layer: name, image: target.digest }, scope)
-  if (draft.moves === undefined && app.data?.hosts.includes(old.name))
+  const takesData = hosts.some(({ dataFrom }) => dataFrom !== undefined)
+  if (!takesData && app.data?.hosts.includes(old.name))
     throw refusal(`its data on ${old.name} cannot move; see "When data cannot move" in docs/guides/moving.md`)
   const lines = [`${dryRun ? 'would move' : 'moving'} ${name} from ${old.name} to ${next.name}`]
   context.show({ ...summary, changed: true }, () =>
-    [...lines, ...(dryRun ? departuresOf(draft) : [])].map(plain).join('\n'),
+    [...lines, ...(dryRun && takesData ? [moveLine(name, old.name, next.name)] : [])].map(plain).join('\n'),
   )
   if (signer === undefined) return 0
   if (!isNamed) context.hint(`The next deploy moves it back, unless you put ${next.name} in its placement.hosts.`)

@@ -197,9 +197,9 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       if (value !== undefined && hasJobs) assertPerApp('a release with jobs or preDeploy', value, list())
       const needs = release && selects && { selects, ...requirementsOf(body.kind, release) }
       const scope = { ...query, layer, release: needs, ...(isUndeploy && { placement: null }) }
-      const placed = value && (await rollouts.rollouts.place(value, scope, signal)).hosts
+      const placed = value && (await rollouts.rollouts.place(value, scope, signal))
       const isEligible = ({ id, group }: MemberSnapshot): boolean =>
-        value === undefined ? group === params.group : placed!.has(id) && !isWrittenOff(value, id)
+        value === undefined ? group === params.group : placed!.hosts.has(id) && !isWrittenOff(value, id)
       const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
       const placement = query.placement === undefined ? value && appState(value, layer).placement : query.placement
@@ -216,6 +216,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
       const ask = async (member: MemberSnapshot): Promise<CheckedHost> => {
         const verdict = await verdictOf(member, { question: body, deployer }, app, signal)
         void update({ asked: ++asked, total: involved.length })
+        const from = placed?.change.moves?.find(({ to }) => to === member.id)?.from
         return {
           node: member.id,
           name: member.name,
@@ -223,6 +224,7 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
           notes: [...warnings, ...verdict.notes].slice(0, MAX_NOTES),
           problem: verdict.problem ?? (query.allowDataLoss === undefined ? verdict.dataLoss : undefined) ?? null,
           ...(member.class === 'intermittent' && { intermittent: true }),
+          ...(from !== undefined && { dataFrom: members().find(from)?.name ?? from }),
         }
       }
       return { hosts: await Promise.all(involved.map(member => limit(ask, member))) }

@@ -24,7 +24,7 @@ interface Candidate {
   readonly snapshot: SnapshotView
 }
 
-/** Looks among the lost host's snapshots, and those of the data that it took over. Other hosts' are of data that was given up. */
+/** Looks among the lost host's snapshots, and those of the data that it took over. All other data was given up. */
 function newestOf(
   repositories: readonly RepositoryView[],
   { apps, from }: Failover,

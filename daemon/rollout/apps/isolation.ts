@@ -68,8 +68,8 @@ export interface AppIsolation extends Isolation {
   /** Throws `unauthorized` if a deployer's one-off command in an app could read another app. */
   assertMayEnter(layer: string, deployer: PublicKey): Promise<void>
   /**
-   * Lists the host's apps, or those `among` others, that every deployer of a layer may deploy too. The signer of the layer's `image` counts even
-   * if its key has been removed. Undefined if the layer has no deployer.
+   * Lists the host's apps, or those `among` others, that every deployer of a layer may deploy too. The signer of the
+   * layer's `image` counts even if its key has been removed. Undefined if the layer has no deployer.
    */
   coDeployed(layer: string, image: Digest | undefined, among?: readonly string[]): string[] | undefined
 }

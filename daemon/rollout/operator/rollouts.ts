@@ -4,7 +4,6 @@ import {
   FleetError,
   isDeployerPlan,
   isNodeVerb,
-  isPinned,
   type Millis,
   type NodeId,
   type Order,
@@ -20,7 +19,6 @@ import {
 import {
   type AppState,
   appState,
-  dataOf,
   isOver,
   type LedgerAction,
   type LedgerValue,
@@ -147,30 +145,28 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     return { value, members: members.all(), labelsOf, requirements, now, watchingSince: now, plans: plans.get }
   }
 
+  /** Moves the app's data, unless the operator has given it up or has put data on a new host. */
   async function placeIn(view: PlacementView, scope: PlacementScope, signal: AbortSignal): Promise<PlacementDraft> {
     const { layer, placement, assignment, release, allowDataLoss, moveData = 'pinned' } = scope
     const app = appState(view.value, layer, plans.get)
-    const first = await draftPlacement(view, app, placement, release, assignment)
-    const mayHaveData =
-      moveData === 'pinned' &&
-      app.target !== null &&
-      isPinned(first.change.placement) &&
-      dataOf(view, app).hosts.length === 0
-    if (first.dataLoss === undefined && moveData !== 'all' && !mayHaveData) return first
+    const draft = await draftPlacement(view, app, placement, release, assignment, allowDataLoss ? 'none' : moveData)
+    if (draft.dataLoss === undefined && draft.change.moves === undefined) return draft
     const inGroup = members.all().filter(({ group }) => group === view.value.group)
     const restored = moveData === 'all' ? [] : await hostsWithRestoredData(inGroup, layer, init.appPeers, signal)
-    const draft = await draftPlacement({ ...view, restored }, app, placement, release, assignment)
-    const wantsMove = draft.dataLoss !== undefined || moveData === 'all' || (mayHaveData && restored.length === 0)
-    if (allowDataLoss !== undefined || !wantsMove) return draft
-    await init.requirements.load(view.value)
-    const moving = await draftPlacement(view, app, placement, release, assignment, moveData)
-    if (moving.dataLoss !== undefined) throw moving.dataLoss
-    return moving
+    if (restored.length > 0) {
+      const onRestored = await draftPlacement({ ...view, restored }, app, placement, release, assignment)
+      const isUsed = onRestored.dataLoss === undefined && restored.some(node => onRestored.hosts.has(node))
+      if (isUsed || allowDataLoss) return onRestored
+    }
+    if (draft.dataLoss !== undefined && !allowDataLoss) throw draft.dataLoss
+    return draft
   }
 
   const place: Rollouts['place'] = async (value, scope, signal) => {
     const { placement, release } = scope
-    if (placement !== undefined && release !== undefined && needsAnything(release)) await init.requirements.load(value)
+    // Whether data can move depends on the release that runs.
+    const isNeeded = placement != null || (placement === null && release !== undefined && needsAnything(release))
+    if (isNeeded) await init.requirements.load(value)
     if (placement != null) assertPerApp('placement', value, members.all())
     return placeIn(viewOf(value), scope, signal)
   }

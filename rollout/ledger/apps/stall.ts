@@ -3,7 +3,7 @@ import { missedProgressDeadline } from '../rules/stall.ts'
 import type { AppState } from '../state/value.ts'
 import { isPreDeploying } from './runs.ts'
 
-/** Returns why the rollout counts as stalled, if it does. A pre-deploy command, a move and an awaited app have their own timeouts. */
+/** Returns why the rollout counts as stalled, if it does. A preDeploy, a move and an awaited app have their own timeouts. */
 export const stalled = (app: AppState, plan: Plan, now: Millis): string | undefined =>
   isPreDeploying(app) || app.waitsFor !== undefined || app.moves?.current !== undefined
     ? undefined

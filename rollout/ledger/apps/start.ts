@@ -1,4 +1,4 @@
-import { encode, INSTALLED_SYSTEM, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { encode, INSTALLED_SYSTEM, isPinned, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { isDenied, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import { isOver, phaseOf } from '../rules/stages.ts'
@@ -113,10 +113,7 @@ function withoutUndeployed(ledger: AppLedger, layer: string, kept: typeof KEPT_U
   const gone = others
     .filter(app => isGone(app) && !inDeploys.has(app.layer) && !ledger.permits.some(permit => permit.app === app.layer))
     .sort((a, b) => b.generation - a.generation)
-  const pinned = gone.filter(
-    ({ undeployedFrom: from }) =>
-      from?.assignment != null && (from.placement?.failover === null || from.placement?.fromSnapshot),
-  )
+  const pinned = gone.filter(({ undeployedFrom: from }) => from?.assignment != null && isPinned(from.placement))
   const room = Math.max(0, LIMITS.apps - 1 - (others.length - gone.length))
   const staying = [...new Set([...pinned.slice(0, kept.pinned), ...gone.slice(0, kept.any)])].slice(0, room)
   const dropped = gone.filter(app => !staying.includes(app))

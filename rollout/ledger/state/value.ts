@@ -212,8 +212,8 @@ export type LedgerAction =
     }
   /**
    * The old host begins a move, and the new host commits it once it has the data. `name` is the new host's. Either may
-   * cancel it, and so may others if the one that drives it is absent. With `failure`, the old host also fails the rollout that has asked for it. The new host
-   * begins a failover itself, once the old one's lease has expired.
+   * cancel it, and so may others if the one that drives it is absent. With `failure`, the old host also fails the
+   * rollout that has asked for it. The new host begins a failover itself, once the old one's lease has expired.
    */
   | {
       readonly type: 'move'

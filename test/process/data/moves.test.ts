@@ -108,6 +108,15 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     expect(readFileSync(dataOf(hosts[0], `late-${name}`, 'state'), 'utf8')).toBe('saved\n')
   })
 
+  test('a deploy moves an app that keeps exiting, and starts its fix on the new host', async () => {
+    const on = (host: string) => ({ placement: { hosts: [host], failover: 'never' }, rollout: IMPATIENT })
+    expectExit(await deployScript(box, hosts[0], 'sick', '[ ! -e poison ]', on('n3')), 0)
+    await sh('touch "$1"; kill $2', dataOf(hosts[3]!, 'sick', 'poison'), processesOf(hosts[3]!, 'sick').join(' '))
+    await expect.poll(async () => (await appView(hosts[0], 'sick')).healthy, SOON).toBe(0)
+    expectExit(await deployScript(box, hosts[0], 'sick', 'mv poison cured-on-$FLEET_NODE_NAME', on('n0')), 0)
+    expect(readdirSync(dataOf(hosts[0], 'sick'))).toEqual(['cured-on-n0'])
+  })
+
   test('a drain leaves the data where it is, unless it asks for a move', async () => {
     const [from] = await app.serving()
     await ctl('node', 'drain', `n${from}`, '--reason', 'new disk')

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { draftPlacement } from '../../../../daemon/rollout/placement/draft.ts'
-import { type NodeId, type Placement, RUNS_RELEASES } from '../../../../protocol/index.ts'
+import { MOVES_FEATURE, type NodeId, type Placement, RUNS_RELEASES } from '../../../../protocol/index.ts'
 import { dataUpdate } from '../../../../rollout/duties/record-data.ts'
 import { installRefusal, reassignment } from '../../../../rollout/index.ts'
 import { dataRecordOf } from '../../../../rollout/placement/data.ts'
@@ -49,7 +49,7 @@ const viewOf = (ledger: Group, hosts: Record<NodeId, object | null> = {}, restor
       drained: null,
       layers: [],
       disk: 'ssd',
-      features: [RUNS_RELEASES, 'app-data'],
+      features: [RUNS_RELEASES, 'app-data', MOVES_FEATURE],
       ...hosts[id],
     })) as never,
 })
@@ -189,6 +189,37 @@ describe('a draft', () => {
     expect((await redeploy([])).dataLoss?.message).toContain(`its data, which is on ${a} (gone)`)
     expect(await redeploy([c])).toMatchObject({ change: { assignment: [c] } })
     expect((await redeploy([c])).dataLoss).toBeUndefined()
+  })
+})
+
+describe('a draft that may move data', () => {
+  const movesOf = async (ledger: Group, hosts: Parameters<typeof viewOf>[1], to: NodeId[]) =>
+    (await draftPlacement(viewOf(ledger, hosts), ledger.app(), pinned({ hosts: to }), undefined, undefined, 'pinned'))
+      .change.moves
+  const inState = (state: string) => ({ layers: [{ ...runs().layers[0], state, health: 'unknown' }] })
+
+  test.each([
+    ['has no data yet', runs()],
+    ['was last heard of while it verified the release', inState('verifying')],
+    ['was last heard of before it installed the release', {}],
+    ['runs a program that keeps exiting', inState('failed')],
+  ])('moves the app from a host that %s', async (_, host) => {
+    expect(await movesOf(group().roll('v1', on(a)), { [a]: host }, [b])).toEqual([{ from: a, to: b }])
+  })
+
+  test('plans no move from a host that is down, or has never had the app', async () => {
+    expect(await movesOf(group().roll('v1', on(a)), { [a]: { ...runs(), status: 'failed' } }, [b])).toBeUndefined()
+    const ledger = group().roll('v1', { ...on(a, b), roster: [a] })
+    expect(await movesOf(ledger, { [a]: runs() }, [a, c])).toBeUndefined()
+  })
+
+  test.each([
+    ['one without data is exchanged', [b, c], { from: a, to: c }],
+    ['only one of the two can move', [c], { from: b, to: c }],
+  ])('of two replicas, if %s', async (_, to, move) => {
+    const [ledger, hosts] = [group().roll('v1', on(a, b)), { [a]: runs(), [b]: withData() }]
+    record(ledger, hosts)
+    expect(await movesOf(ledger, hosts, to)).toEqual([move])
   })
 })
 
