@@ -37,17 +37,11 @@ export class PlanSnapshots {
 
   /** Call right before this host runs the pre-deploy command of an app's rollout. */
   async beforePreDeploy(app: string, generation: number, signal: AbortSignal): Promise<void> {
-    const { context, peers } = this.parts
+    const { context } = this.parts
     const plan = await context.ledger.activePlan(app, generation, signal)
     if (plan === undefined) return
     const release = context.host.manifestOf(plan.body.image)?.release
-    const migrated = migratedBy(app, release)
-    const hosts: NodeId[] = peers
-      .members(plan.body.group)
-      .filter(
-        member => isReachable(member) && member.layers.some(({ layer, snapshots }) => snapshots && migrated(layer)),
-      )
-      .map(({ id }) => id)
+    const hosts = await this.hostsWithSnapshots(plan.body.group, migratedBy(app, release), signal)
     await this.requests
       .ask([...hosts, ...(release?.run.data === undefined ? [] : [context.network.self])], plan, signal)
       .catch(error => {
@@ -64,6 +58,23 @@ export class PlanSnapshots {
     // A restore saves the present data by itself.
     if (!restores.some(({ node, app }) => node === context.network.self && set.apps.some(({ name }) => name === app)))
       await this.take(plan.body, set)
+  }
+
+  private async hostsWithSnapshots(
+    group: string,
+    isWanted: (app: string) => boolean,
+    signal: AbortSignal,
+  ): Promise<NodeId[]> {
+    const { context, peers } = this.parts
+    const instances = peers
+      .members(group)
+      .filter(isReachable)
+      .flatMap(({ id, layers }) => layers.filter(({ layer }) => isWanted(layer)).map(layer => ({ id, ...layer })))
+    // The same deploy may just have turned snapshots on, before gossip says so.
+    const configured = new Set<string>()
+    for (const app of new Set(instances.map(({ layer }) => layer)))
+      if ((await context.ledger.target(app, signal))?.release?.run.data !== undefined) configured.add(app)
+    return instances.filter(({ layer, snapshots }) => snapshots || configured.has(layer)).map(({ id }) => id)
   }
 
   private async takeForPreDeploy({ body }: Statement<Plan>): Promise<void> {
