@@ -15,6 +15,7 @@ const SETPRIV = '/usr/bin/setpriv'
 const VARIABLES = 'variables'
 const ERROR_BYTES = 4096 + SECRET_CONTEXT_BYTES
 const KILL_AFTER_MS = 3_000
+const WATCH_EVERY_MS = 1_000
 
 export const findProgram = (name: string): string | undefined =>
   (process.env.PATH ?? '/usr/bin:/bin')
@@ -27,6 +28,8 @@ export interface Program extends Partial<Shell> {
   readonly name: string
   readonly command: readonly string[]
   readonly stdio?: Stdio
+  /** The program is killed once its errors match this. */
+  readonly fatal?: RegExp | undefined
   readonly signal: AbortSignal
 }
 
@@ -52,12 +55,22 @@ function failureOf(name: string, errors: string, how: string): FleetError {
 }
 
 export async function start(program: Program): Promise<Started> {
-  const { name, env = {}, isolated = true, stdio = ['ignore', 'pipe', 'pipe'], redact, signal, ...rest } = program
+  const {
+    name,
+    env = {},
+    isolated = true,
+    stdio = ['ignore', 'pipe', 'pipe'],
+    redact,
+    fatal,
+    signal,
+    ...rest
+  } = program
   signal.throwIfAborted()
   const child = (await prepareSpawn({ cwd: '/', ...rest, env: environmentWith(env, isolated) }))(stdio)
   let errors = ''
   child.stderr?.on('data', text => {
     errors = (errors + text).slice(-ERROR_BYTES)
+    if (fatal?.test(errors)) kill('SIGKILL')
   })
   child.stdin?.on('error', () => undefined)
   const kill = (how: NodeJS.Signals): void => {
@@ -135,12 +148,17 @@ export async function runUnpacker(program: Program, directory: string): Promise<
   const words = program.command.map(word => word.split('$').join('$$'))
   const command = [...THROUGH_SYSTEMD, `--unit=${unit}`, ...properties.map(each => `-p${each}`), '--', ...words]
   await stop()
+  await rm(log, { force: true })
+  const readErrors = async (): Promise<string> => (await readFile(log, 'utf8').catch(() => '')).slice(-ERROR_BYTES)
+  const failed = new AbortController()
+  const watching = setInterval(async () => program.fatal?.test(await readErrors()) && failed.abort(), WATCH_EVERY_MS)
   try {
-    await run({ name: program.name, command, signal: program.signal })
+    await run({ name: program.name, command, signal: AbortSignal.any([program.signal, failed.signal]) })
   } catch (error) {
-    const errors = await readFile(log, 'utf8').catch(() => '')
-    throw program.signal.aborted || errors === '' ? error : failureOf(program.name, errors.slice(-ERROR_BYTES), '')
+    const errors = await readErrors()
+    throw program.signal.aborted || errors === '' ? error : failureOf(program.name, errors, '')
   } finally {
+    clearInterval(watching)
     await stop()
     await rm(join(directory, VARIABLES), { force: true })
   }

@@ -13,6 +13,9 @@ const OLDEST_MINOR = 14
 const SPARSE_SINCE_MINOR = 15
 const MAX_LISTING_BYTES = 64 * 1024 * 1024
 
+/** restic retries this for up to a minute and a half, although a missing file does not come back. */
+const MISSING_PACK = /Load\(<data\/.*retrying.*no such file or directory/
+
 const minorVersions = new Map<string, number>()
 
 async function minorVersion(signal: AbortSignal): Promise<number> {
@@ -53,7 +56,9 @@ export const asSource = ({ env }: ResticRepository): Record<string, string> => (
 
 function plainCommand({ env, flags }: ResticRepository, args: readonly string[], signal: AbortSignal): Program {
   const command = ['nice', findProgram('restic') ?? 'restic', '--no-cache', ...flags, ...args]
-  return { name: `restic ${args[0]}`, command, env: { ...env, TZ: 'UTC', RESTIC_PROGRESS_FPS: '2' }, signal }
+  // A command that is killed would leave its lock behind.
+  const fatal = args.includes('--no-lock') ? MISSING_PACK : undefined
+  return { name: `restic ${args[0]}`, command, env: { ...env, TZ: 'UTC', RESTIC_PROGRESS_FPS: '2' }, fatal, signal }
 }
 
 export function resticCommand(repository: ResticRepository, args: readonly string[], signal: AbortSignal): Program {

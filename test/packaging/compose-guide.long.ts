@@ -124,4 +124,11 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
       expect([visit(), modeOfShared()]).toEqual(['4\n', '2775'])
     }
   })
+
+  test("under the daemon's sandbox, a restore from a damaged snapshot fails and leaves the data alone", async () => {
+    const largestPack = 'ls -S /var/lib/fleetd/snapshots/*/repo/data/*/* | head -n 1'
+    fleet.hosts[0].attempt('sh', '-c', `rm "$(${largestPack})"`)
+    expect(await type('! fleetctl data restore news-db 2>&1')).toMatch(/snapshot \w+ is damaged/)
+    expect(visit()).toBe('5\n')
+  })
 })

@@ -68,7 +68,7 @@ async function run(job: CopyJob): Promise<void> {
 await run(JSON.parse(process.argv[2]!)).catch((error: Error) => {
   // Node's message ends with a path below /proc, which would tell the operator nothing.
   const cause = error.message.replace(/, \w+ '\/proc\/.*/s, '')
-  const message = pass === undefined ? cause : `${pass.path.toString().slice(-256)}: ${cause}`
+  const message = `${pass?.path.toString().slice(-256) ?? 'the data'}: ${cause}`
   report({ type: 'failed', code: errorCode(error), message })
   process.exit(1)
 })
