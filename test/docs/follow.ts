@@ -138,13 +138,14 @@ async function type(computer: Computer, { line, prints, code }: Step, seconds: n
     const printed = saw.output.split('\n').map(likeness)
     return saw.code === code && prints.every(wanted => printed.some(isLike(wanted)))
   }
-  const fits =
-    (await once()) || (prints.length > 0 && (await eventually('', once, { seconds, everyMs: 300 }).catch(() => false)))
-  if (!fits)
-    throw new Error(
-      `on ${computer.name}: ${line}\nexited with ${saw.code} and printed:\n${saw.output}\nand not:\n${prints.join('\n') || `(exit ${code})`}`,
-    )
-  return saw.output
+  if (await once()) return saw.output
+  const first = saw
+  if (prints.length > 0 && (await eventually('', once, { seconds, everyMs: 300 }).catch(() => false))) return saw.output
+  // A command that changes something has nothing left to do when it is repeated.
+  const repeated = saw.output === first.output ? '' : `\nand when repeated, ${saw.code}:\n${saw.output}`
+  throw new Error(
+    `on ${computer.name}: ${line}\nexited with ${first.code} and printed:\n${first.output}${repeated}\nand not:\n${prints.join('\n') || `(exit ${code})`}`,
+  )
 }
 
 /** Returns a predicate that matches an output line against the documented line, in which ` ...` is a wildcard. */
