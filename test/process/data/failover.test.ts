@@ -1,28 +1,30 @@
-import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
 import { type JournalApp, journalApp } from './journal-app.ts'
-import { dataOf, holdersOfNewest, processesOf, RARELY, succeeds, takeSnapshot } from './support.ts'
+import { PGBENCH, type PostgresApp, postgresApp, writesIn } from './postgres-app.ts'
+import { holdersOfNewest, processesOf, RARELY, succeeds, takeSnapshot } from './support.ts'
+import { missingFrom } from './write-client.ts'
 
 const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: '20s' }
 
 // The tests follow two apps, in order. n0 only votes, and holds copies.
-describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 180_000 }, () => {
+describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeout: 180_000 }, () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
-  let [notes, lock] = [] as JournalApp[] as [JournalApp, JournalApp]
+  let db: PostgresApp
+  let lock: JournalApp
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)
-  const hostOf = async (app: JournalApp): Promise<number> => {
+  const hostOf = async (app: PostgresApp): Promise<number> => {
     await expect.poll(app.serving, SOON).toHaveLength(1)
     return (await app.serving())[0]!
   }
   beforeAll(async () => {
     box = await sandbox()
     hosts = await webFleet(box, 3)
-    notes = await journalApp(box, hosts, 'notes')
+    db = await postgresApp(box, hosts, 'db')
     lock = await journalApp(box, hosts, 'lock')
   }, 120_000)
   afterAll(() => {
@@ -31,11 +33,12 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 180_0
   })
 
   test('deploy says how much a failover can lose', async () => {
-    const result = await notes.deploy({ data: RARELY, placement: PLACEMENT })
+    const result = await db.deploy({ data: RARELY, placement: PLACEMENT })
     expectExit(result, 0)
     expect(result.stdout).toMatch(
       /1 exclusive replica .*loses the writes since the last snapshot, which is taken every 1h/,
     )
+    await db.fill()
   })
 
   test.each([
@@ -56,15 +59,16 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 180_0
   })
 
   test('a planned move of an app that may fail over loses nothing', async () => {
-    const from = await hostOf(notes)
-    await expect.poll(async () => (await appView(hosts[0], 'notes')).data, SOON).toBeDefined()
-    if (from === 2) await notes.underLoad(() => ctl('move', 'notes', '--to', 'n1'))
-    await notes.underLoad(() => ctl('move', 'notes', '--to', 'n2'))
-    await notes.isWholeOn(2)
+    const from = await hostOf(db)
+    await expect.poll(async () => (await appView(hosts[0], 'db')).data, SOON).toBeDefined()
+    if (from === 2) await db.underLoad(() => ctl('move', 'db', '--to', 'n1'))
+    await db.underLoad(() => ctl('move', 'db', '--to', 'n2'))
+    await db.isWholeOn(2)
   })
 
   test('a restart of the daemon does not stop the apps', async () => {
-    const before = ['notes', 'lock'].map(app => processesOf(hosts[2]!, app))
+    const programs = async () => [await db.postmaster(2), processesOf(hosts[2]!, 'lock')]
+    const before = await programs()
     hosts[2]!.kill('SIGKILL')
     await hosts[2]!.exited()
     hosts[2] = await hosts[2]!.restart()
@@ -72,56 +76,57 @@ describe.skipIf(lacks('restic'))('exclusive apps and failover', { timeout: 180_0
     const renewals = () => hosts[2]!.log().match(/"action":"lease","outcome":"committed"/g)?.length ?? 0
     // The lease from before the restart has then run out.
     await expect.poll(renewals, SOON).toBeGreaterThanOrEqual(10)
-    expect(['notes', 'lock'].map(app => processesOf(hosts[2]!, app))).toEqual(before)
+    expect(await programs()).toEqual(before)
   })
 
   test('the apps of a frozen daemon stop before they start elsewhere, and the newer data is kept', async () => {
-    await takeSnapshot(hosts[0], 'notes')
-    await expect.poll(() => holdersOfNewest(hosts[0], 'notes'), SOON).toHaveLength(3)
-    const inSnapshot = [...notes.acknowledged]
-    for (const app of [notes, lock]) app.turns.length = 0
+    await takeSnapshot(hosts[0], 'db')
+    await expect.poll(() => holdersOfNewest(hosts[0], 'db'), SOON).toHaveLength(3)
+    const inSnapshot = [...db.acknowledged]
+    for (const app of [db, lock]) app.turns.length = 0
     let beforeFreeze: string[] = []
-    await notes.underLoad(() =>
+    await db.underLoad(() =>
       lock.underLoad(async () => {
-        beforeFreeze = [...notes.acknowledged]
+        beforeFreeze = [...db.acknowledged]
         hosts[2]!.kill('SIGSTOP')
         await expect
-          .poll(() => [notes.turns, lock.turns], SOON)
+          .poll(() => [db.turns, lock.turns], SOON)
           .toEqual([
             [2, 1],
             [2, 1],
           ])
         hosts[2]!.kill('SIGCONT')
-        await expect.poll(() => ctl('data', 'list', 'notes'), SOON).toContain('notes has failed over from n2')
+        await expect.poll(() => ctl('data', 'list', 'db'), SOON).toContain('db has failed over from n2')
       }),
     )
-    expect([notes.turns, lock.turns]).toEqual([
+    expect([db.turns, lock.turns]).toEqual([
       [2, 1],
       [2, 1],
     ])
-    const lines = (path: string) => readFileSync(path, 'utf8').split('\n')
-    expect(lines(dataOf(hosts[1]!, 'notes', 'journal'))).toEqual(expect.arrayContaining(inSnapshot))
-    const kept = /keeps its newer data in (\S+)/.exec(await ctl('data', 'list', 'notes'))![1]
-    expect(lines(`${kept}/apps/notes/journal`)).toEqual(expect.arrayContaining(beforeFreeze))
-    expect((await hosts[0].ctl('doctor')).stdout).toContain('app notes has failed over from n2')
+    const kept = /keeps its newer data in (\S+)/.exec(await ctl('data', 'list', 'db'))![1]
+    const [onOld, onNew] = [await writesIn(`${kept}/apps/db`), await db.writesOn(1)]
+    expect(missingFrom(onNew, inSnapshot)).toEqual([])
+    expect(missingFrom(onOld, beforeFreeze)).toEqual([])
+    expect(missingFrom([...onOld, ...onNew], db.acknowledged)).toEqual([])
+    expect((await hosts[0].ctl('doctor')).stdout).toContain('app db has failed over from n2')
   })
 
   test('without a quorum the apps stop, and they start again on the same host when it is back', async () => {
-    notes.acknowledged.length = 0
-    await notes.underLoad(async () => {
+    db.acknowledged.length = 0
+    await db.underLoad(async () => {
       for (const host of [0, 2]) hosts[host]!.kill('SIGSTOP')
-      await expect.poll(() => ['notes', 'lock'].flatMap(app => processesOf(hosts[1]!, app)), SOON).toEqual([])
+      await expect.poll(() => ['db', 'lock'].flatMap(app => processesOf(hosts[1]!, app)), SOON).toEqual([])
       for (const host of [0, 2]) hosts[host]!.kill('SIGCONT')
-      await expect.poll(notes.serving, SOON).toEqual([1])
+      await expect.poll(db.serving, SOON).toEqual([1])
     })
-    await notes.isWholeOn(1)
+    await db.isWholeOn(1)
   })
 
   test('an app that is no longer exclusive needs no quorum', async () => {
     expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: '20s' } }), 0)
     await expect.poll(lock.serving, SOON).toEqual([1, 2])
     for (const host of [0, 2]) hosts[host]!.kill('SIGSTOP')
-    await expect.poll(() => processesOf(hosts[1]!, 'notes'), SOON).toEqual([])
+    await expect.poll(() => processesOf(hosts[1]!, 'db'), SOON).toEqual([])
     expect(await lock.serving()).toEqual([1, 2])
   })
 })

@@ -1,4 +1,4 @@
-// Kills either daemon, or fills either disk, at each step of a move.
+// Kills either daemon, or fills either disk, at each step of a move of PostgreSQL under load.
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,15 +9,15 @@ import { lacks, MOUNTS } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
-import { type JournalApp, journalApp } from './journal-app.ts'
-import { dataOf, processesOf, sh, succeeds } from './support.ts'
+import { PGBENCH, type PostgresApp, postgresApp } from './postgres-app.ts'
+import { dataOf, fillDisk, processesOf, sh, succeeds } from './support.ts'
 
-const DISK_MIB = 200
+const DISK_MIB = 400
 
-describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(PGBENCH, ...MOUNTS))('faults during a move', { timeout: 180_000 }, () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
-  let app: JournalApp
+  let app: PostgresApp
   /** The app goes back and forth between n1 and n2. */
   let from = 1
   const diskOf = (host: number) => join(box.dir, `n${host}`)
@@ -29,9 +29,10 @@ describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, 
       mkdirSync(diskOf(host))
       execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${DISK_MIB}m,mode=700`, 'tmpfs', diskOf(host)])
     }
-    hosts = await webFleet(box, 3, () => ({ flags: ['--min-free', '20MiB', '--upload-limit', '20MiB'] }))
-    app = await journalApp(box, hosts, 'app')
+    hosts = await webFleet(box, 3, () => ({ flags: ['--min-free', '20MiB', '--upload-limit', '50MiB'] }))
+    app = await postgresApp(box, hosts, 'app')
     expectExit(await app.deploy({ placement: { replicas: 1, hosts: ['n1'] } }), 0)
+    await app.fill()
     await sh('cd "$1"; mkdir many; cd many; seq 1000 | xargs touch', dataOf(hosts[1]!, 'app'))
     await eventually('the data to be known', async () => (await appView(hosts[0], 'app')).data)
   }, 120_000)
@@ -97,17 +98,7 @@ describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, 
 
       test.each(steps)('nothing is lost if the disk fills in %s', async step => {
         await moveWith(step, async () => {
-          const filler = join(diskOf(victim()), 'filler')
-          execFileSync(
-            'sh',
-            [
-              '-c',
-              'fallocate -l "$(df -B1 --output=avail "${1%/*}" | tail -1 | xargs)" "$1" || cat /dev/zero >"$1" || :',
-              'sh',
-              filler,
-            ],
-            { stdio: 'ignore' },
-          )
+          const filler = fillDisk(diskOf(victim()))
           await sleep(3_000)
           rmSync(filler)
         })
@@ -124,20 +115,20 @@ describe.skipIf(lacks(...MOUNTS))('faults during a move', { timeout: 180_000 }, 
   })
 
   test('a move that lacks room fails before the app stops, and so does a leave', async () => {
-    await sh('head -c 170M /dev/zero > "$1"', join(diskOf(3 - from), 'filler'))
-    const before = processesOf(hosts[from]!, 'app')
+    fillDisk(diskOf(3 - from), 30)
+    const before = await app.postmaster(from)
     const result = await hosts[0].ctl('move', 'app', '--to', `n${3 - from}`)
     expectExit(result, 3)
     expect(result.stderr).toMatch(/cannot move its data: n\d: it needs \d+ MiB/)
     rmSync(join(diskOf(3 - from), 'filler'))
     expectExit(await app.deploy({ placement: { replicas: 1, hosts: ['n1', 'n2'] } }), 0)
-    await sh('head -c 170M /dev/zero > "$1"', join(diskOf(3 - from), 'filler'))
+    fillDisk(diskOf(3 - from), 30)
     const left = await hosts[from]!.ctl('leave')
     expect([left.code === 0, left.stderr]).toEqual([
       false,
       expect.stringMatching(/cannot move app to another host: .*it needs/),
     ])
-    expect(processesOf(hosts[from]!, 'app')).toEqual(before)
+    expect(await app.postmaster(from)).toBe(before)
     await untilAlive(hosts[0], 3)
     const kept = await hosts[from]!.ctl('leave', '--keep-data')
     expect([kept.code, kept.stderr]).toEqual([0, expect.stringContaining('the data of app has not moved')])

@@ -1,17 +1,13 @@
-import { execFile } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { execFile, execFileSync } from 'node:child_process'
+import { readdirSync, readFileSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { expect } from 'vitest'
 import { processInfo } from '../../../daemon/host/drivers/process/process-table.ts'
 import type { RepositoryView } from '../../../protocol/index.ts'
 import type { Daemon, Sandbox } from '../../support/daemons.ts'
 import { fetchFrom } from '../../support/http.ts'
-import { freePort } from '../../support/ports.ts'
-import { addressOf, deploy, expectExit, writeFiles } from '../deploy/fleet.ts'
-import { SOON } from '../placement/support.ts'
+import { deploy, expectExit, writeFiles } from '../deploy/fleet.ts'
 
-export const POSTGRES = '/usr/lib/postgresql/15/bin'
 export const RARELY = { snapshots: { every: '1h' } }
 
 export const sh = async (script: string, ...args: string[]): Promise<string> =>
@@ -41,6 +37,16 @@ export const holdersOfNewest = async (through: Daemon, app: string): Promise<str
 
 export const takeSnapshot = async (through: Daemon, app: string): Promise<string> =>
   (await through.json<{ snapshot: { id: string } }>('data', 'snapshot', app)).snapshot.id
+
+/** Takes all free space of a small file system but `spareMiB`, with a file whose path it returns. */
+export function fillDisk(disk: string, spareMiB = 0): string {
+  const filler = join(disk, 'filler')
+  const { bavail, bsize } = statfsSync(disk)
+  // Others write meanwhile, so only appending can take the last bytes.
+  const fill = `fallocate -l ${bavail * bsize - ((spareMiB || 16) << 20)} "$1"; ${spareMiB ? '' : '! cat /dev/zero >>"$1"'}`
+  execFileSync('sh', ['-c', fill, 'sh', filler], { stdio: 'ignore' })
+  return filler
+}
 
 /** The processes that have an app's FLEET_DATA in their environment. */
 export function processesOf(host: Daemon, app: string): number[] {
@@ -73,58 +79,4 @@ export function deployScript(
   })
   const file = { name, group: 'web', run: { command: 'exec sh -e start.sh' }, placement: { hosts: [host] }, ...more }
   return deploy(through, directory, file, ...flags)
-}
-
-const START_POSTGRES = `
-[ -d "$PGDATA" ] || { initdb --auth trust --username postgres --no-sync --pgdata "$PGDATA.new" && mv "$PGDATA.new" "$PGDATA"; }
-exec postgres -k '' -h "$FLEET_ADDRESS" -c max_wal_size=32MB`
-
-/** pgbench keeps these four sums equal. */
-export const BALANCED = `select count(distinct total) = 1 from (
-  select sum(abalance) total from pgbench_accounts union all select sum(bbalance) from pgbench_branches
-  union all select sum(tbalance) from pgbench_tellers union all select coalesce(sum(delta), 0) from pgbench_history) totals`
-
-/** PostgreSQL on the host with this index. */
-export async function testPostgres(box: Sandbox, name: string, index: number) {
-  const port = await freePort()
-  const directory = writeFiles(join(box.dir, 'apps', name), { 'start.sh': START_POSTGRES })
-  const connection = `host=${addressOf(index)} port=${port} user=postgres`
-  const run = {
-    command: 'exec sh -e start.sh',
-    env: {
-      PATH: `${POSTGRES}:/usr/bin:/bin`,
-      PGDATA: '${FLEET_DATA}/pg',
-      PGPORT: port,
-      PGHOST: '${FLEET_ADDRESS}',
-      PGUSER: 'postgres',
-    },
-    stopSignal: 'SIGINT',
-    checks: [{ exec: 'pg_isready --quiet', interval: '300ms', timeout: '5s', failures: 3 }],
-  }
-  const sql = (text: string): Promise<string> => sh('psql -XAtq -v ON_ERROR_STOP=1 "$1" -c "$2"', connection, text)
-  return {
-    sql,
-    connection,
-    deploy: (through: Daemon, more: object, ...flags: string[]) =>
-      deploy(through, directory, { name, group: 'web', run, placement: { hosts: [`n${index}`] }, ...more }, ...flags),
-    answers: (text: string, expected: string) => expect.poll(() => sql(text).catch(String), SOON).toBe(expected),
-    fill: () => sh(`${POSTGRES}/pgbench --initialize --quiet "$1"`, connection),
-    /** Runs `work` under pgbench, which must not lose its connections. */
-    async underLoad<T>(work: () => Promise<T>): Promise<T> {
-      const load = execFile(`${POSTGRES}/pgbench`, [
-        '--no-vacuum',
-        '--time=1800',
-        '--client=2',
-        '--rate=200',
-        connection,
-      ])
-      try {
-        const result = await work()
-        expect(load.exitCode).toBeNull()
-        return result
-      } finally {
-        load.kill()
-      }
-    },
-  }
 }
