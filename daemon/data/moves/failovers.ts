@@ -1,6 +1,13 @@
 // Takes over the apps of a lost host from their newest snapshot. That is a move without the old host, which stays the
 // owner until the commit, and so keeps the apps if it returns before then.
-import { FleetError, LIMITS, type RepositoryView, type SnapshotView, toFleetError } from '../../../protocol/index.ts'
+import {
+  FleetError,
+  LIMITS,
+  type RepositoryView,
+  type SnapshotView,
+  settings,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { type App, isMoveUnderWay } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Failover, Move } from '../context.ts'
@@ -77,6 +84,7 @@ export class Failovers {
     const { moves, node, network, signal } = this.parts.context
     const { apps, from } = failover
     await assertRestic(signal)
+    for (const app of apps) await this.assertTakesSnapshots(app, signal)
     const { repositories } = await listData(this.parts, node.labels().group, apps[0], signal)
     const found = newestOf(repositories, failover, moves.app(apps[0]!))
     if (found === undefined) throw new FleetError('not-found', 'no host that is up has a snapshot of it')
@@ -96,6 +104,15 @@ export class Failovers {
     } finally {
       for (const app of apps) this.running.delete(app)
     }
+  }
+
+  /** A rollback keeps the placement, also if it goes back to a release under which the snapshots grow old. */
+  private async assertTakesSnapshots(app: string, signal: AbortSignal): Promise<void> {
+    const release = (await this.parts.context.ledger.target(app, signal))?.release
+    if (release === undefined) throw new FleetError('unavailable', `it cannot get the release of ${app}`)
+    const data = settings.dataSchema.safeParse(release.run.data).data
+    if (data === undefined || data.dump !== undefined || data.copies === 0)
+      throw new FleetError('refused', `the release of ${app} takes no snapshots to fail over to`)
   }
 
   private async unpack(
