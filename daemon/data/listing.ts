@@ -17,6 +17,10 @@ function viewOf({ context }: DataParts, statement: Statement<Catalog>, holders: 
   const { repository, group, app, apps, stack, since, state, host, sealedKeys, snapshots } = statement.body
   const node = signerOf(statement)
   const owner = context.node.directory.find(node)
+  const runsApp =
+    owner?.group === group &&
+    owner.status !== 'left' &&
+    owner.layers.some(({ layer, digest }) => layer === app && digest !== null)
   return {
     repository,
     group,
@@ -25,7 +29,7 @@ function viewOf({ context }: DataParts, statement: Statement<Catalog>, holders: 
     stack,
     since,
     isDamaged: state === 'damaged',
-    owner: { node, name: owner?.name ?? host, reachable: isReachable(owner) },
+    owner: { node, name: owner?.name ?? host, reachable: isReachable(owner), runsApp },
     sealedKeys: sealedKeys.map(({ operator, sealed }) => ({
       operator,
       sealed: Buffer.from(sealed).toString('base64'),

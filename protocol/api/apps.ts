@@ -158,6 +158,8 @@ const appSchema = z.object({
       hosts: list(label),
       /** All files, if any, are below names that start with a dot, and so may be only caches. */
       hidden: z.literal(true).optional(),
+      /** The hosts that got the data from another, by a move or a failover. */
+      arrivedOn: list(nodeId).optional(),
       /** Says that the app waits for a host with its data, or stays on one against its placement. */
       problem: z.string().optional(),
     })

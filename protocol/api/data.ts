@@ -50,7 +50,7 @@ const repositoryViewSchema = catalogSchema
     repository: repositoryId,
     isDamaged: z.boolean(),
     /** The host that took the snapshots. */
-    owner: hostSchema.extend({ reachable: z.boolean() }),
+    owner: hostSchema.extend({ reachable: z.boolean(), runsApp: z.boolean() }),
     /** The repository's key, encrypted for each operator, in base64. */
     sealedKeys: list(z.object({ operator: publicKey, sealed: z.string() })),
     /** Oldest first. `hosts` have the snapshot whole, and may include the owner. */

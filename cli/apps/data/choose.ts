@@ -126,13 +126,14 @@ export async function candidatesFor(
 
 /**
  * Returns the snapshot whose id starts with `wanted`, or else the newest. One that a restore took is of data that was
- * not wanted, and those of an app that has just been set up again are of an empty one.
+ * not wanted, and those of an app that has just been set up again are of an empty one, unless it `hasArrived` with its
+ * data.
  */
 export function chooseSnapshot(
   candidates: readonly Candidate[],
   wanted: string | undefined,
   app: string,
-  now = Date.now(),
+  { hasArrived = false, now = Date.now() }: Pick<Place, 'hasArrived'> & { readonly now?: number } = {},
 ): Candidate {
   const see = `see "fleetctl data list ${app}"`
   if (wanted !== undefined && wanted !== 'latest') {
@@ -146,7 +147,8 @@ export function chooseSnapshot(
   const ofApp = candidates.filter(({ isOfApp }) => isOfApp)
   const own = ofApp.filter(({ ownSince }) => ownSince !== null)
   const usable = ofApp.filter(({ reason }) => reason !== 'restore')
-  const isNew = now - (own[0]?.ownSince ?? now) < NEW_FOR_MS && !own.some(({ reason }) => reason === 'restore')
+  const isNew =
+    !hasArrived && now - (own[0]?.ownSince ?? now) < NEW_FOR_MS && !own.some(({ reason }) => reason === 'restore')
   const chosen = usable.findLast(({ ownSince }) => (ownSince === null) === isNew) ?? usable.at(-1)
   if (chosen !== undefined) return chosen
   throw new FleetError(

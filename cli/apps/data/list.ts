@@ -70,6 +70,7 @@ function lossOf(repository: RepositoryView): string {
   const safe = snapshots.findLast(snapshot => copiesOf({ repository, snapshot }).length > 0)
   if (isDamaged)
     return `${app} on ${owner.name}: files of the snapshots up to ${stamp(snapshots.at(-1)!.at)} are lost, so some may not restore`
+  if (!owner.runsApp) return `${app} no longer runs on ${owner.name}, whose snapshots stay until you delete them`
   if (!owner.reachable)
     return `${app} on ${owner.name}: the host is down, and its newest snapshot is ${ago(snapshots.at(-1)!.at)} old`
   return `${app} on ${owner.name}: losing the host now would lose ${safe === undefined ? 'all its data' : `the writes of the last ${ago(safe.at)}`}`

@@ -174,7 +174,7 @@ async function choose(
   from: string | undefined,
 ): Promise<Candidate> {
   const candidates = await candidatesFor(context, signer, place, originOf(from, place))
-  return chooseSnapshot(candidates, wanted, from === undefined ? place.app : `${place.app} --from ${from}`)
+  return chooseSnapshot(candidates, wanted, from === undefined ? place.app : `${place.app} --from ${from}`, place)
 }
 
 export const describeCandidate = ({ source, at, host, release }: Candidate): string =>

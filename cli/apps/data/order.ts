@@ -33,12 +33,14 @@ export interface Place {
   readonly name: string
   /** The other hosts that run the app. */
   readonly replicas?: readonly { readonly node: NodeId; readonly name: string }[]
+  /** Whether the app came to this host with its data. */
+  readonly hasArrived?: boolean
 }
 
 /** Lists the hosts that run an app, or the one of them that is `named`. */
 export async function placesOf(
   context: Context,
-  { app, group, hosts }: AppView,
+  { app, group, hosts, data }: AppView,
   named: string | undefined,
 ): Promise<Place[]> {
   const { members } = await context.client.call('GET /v1/members')
@@ -64,7 +66,14 @@ export async function placesOf(
   )
   if (old !== undefined)
     throw new FleetError('refused', `fleetd ${old.version} on ${old.name} is too old for this command; upgrade it`)
-  return up.map(({ node, name }) => ({ group, app, node, name, replicas: running.filter(each => each.node !== node) }))
+  return up.map(({ node, name }) => ({
+    group,
+    app,
+    node,
+    name,
+    replicas: running.filter(each => each.node !== node),
+    hasArrived: data?.arrivedOn?.includes(node) === true,
+  }))
 }
 
 export async function placeOf(context: Context, app: AppView, named: string | undefined): Promise<Place> {

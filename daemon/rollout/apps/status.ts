@@ -132,7 +132,10 @@ function dataViewOf(app: AppState, { value, members, plan: plans }: GroupState):
   const { hosts } = dataOf(view, app)
   const [problem, hidden] = [dataProblemOf(view, app, hosts), hosts.every(host => host.hidden)]
   if (hosts.length === 0 && problem === undefined) return {}
-  return { data: { hosts: hosts.map(({ name }) => name), ...(hidden && { hidden }), ...(problem && { problem }) } }
+  const arrived = app.moves && { arrivedOn: app.moves.arrived.map(({ node }) => node) }
+  return {
+    data: { hosts: hosts.map(({ name }) => name), ...(hidden && { hidden }), ...arrived, ...(problem && { problem }) },
+  }
 }
 
 function layerLimitOf(app: AppState, { value, members, now }: GroupState): Pick<AppView, 'atLayerLimit'> {

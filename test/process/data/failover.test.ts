@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
@@ -109,6 +110,15 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeo
     expect(missingFrom(onOld, beforeFreeze)).toEqual([])
     expect(missingFrom([...onOld, ...onNew], db.acknowledged)).toEqual([])
     expect((await hosts[0].ctl('doctor')).stdout).toContain('app db has failed over from n2')
+  })
+
+  test("the former host's snapshots are not taken for the app's newest", async () => {
+    const id = await takeSnapshot(hosts[0], 'db')
+    const order = join(box.dir, 'restore.json')
+    expect(await ctl('data', 'restore', 'db', '--sign', order)).toContain(`restoring snapshot ${id.slice(0, 8)}`)
+    const list = () => ctl('data', 'list', 'db')
+    await expect.poll(list, SOON).toContain('db no longer runs on n2')
+    expect((await list()).match(/db on n\d: losing the host/g)).toEqual(['db on n1: losing the host'])
   })
 
   test('without a quorum the apps stop, and they start again on the same host when it is back', async () => {

@@ -14,7 +14,7 @@ const snapshot = (id, day, more = {}) => ({
 })
 const lost = { host: 'old', ownSince: null }
 const chosen = (candidates, day, wanted = undefined) =>
-  chooseSnapshot(candidates, wanted, 'db', day * DAY).source.snapshot
+  chooseSnapshot(candidates, wanted, 'db', { now: day * DAY }).source.snapshot
 
 test('the default is the newest snapshot that no restore took', () => {
   expect(chosen([snapshot('a', 1), snapshot('b', 2), snapshot('c', 3, { reason: 'restore' })], 4)).toBe('b')
