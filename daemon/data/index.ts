@@ -34,6 +34,8 @@ export interface AppData {
   readonly planRestores: PlanRestores
   /** Call before an app's first release on this host is checked against its data. */
   settleMoves(): Promise<void>
+  /** Call when a release has passed that check, if the app may not go on with the data that it last had here. */
+  beforeInstall(app: string): Promise<void>
   /**
    * Call before that release starts. Waits for a move to this host, and puts its data in place. With `mustBePlaced`, it
    * throws if the move has been cancelled.
@@ -72,6 +74,10 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
     departures: moves.departures,
     activities: () => parts.operations.list(),
     settleMoves: () => moves.arrivals.settle(),
+    async beforeInstall(app) {
+      const local = (await context.host.dataOwners?.inspect(app)) ?? 'own'
+      if (local !== 'own') await parts.owner.markOutdated([app], local === 'none' ? 'new on this host' : 'replaced')
+    },
     admit: (app, how, signal) => moves.arrivals.admit(app, how, signal),
     planSnapshots: new PlanSnapshots(parts),
     planRestores: new PlanRestores(parts),

@@ -45,7 +45,7 @@ export function createParts(context: DataContext, onPublished: () => void): Data
     owner,
     snapshots,
     sources,
-    restores: new Restores(context, snapshots, sources),
+    restores: new Restores(context, snapshots, sources, owner),
     async onSet(app, work, onProgress) {
       const names = namesOf(sets.demand(app))
       const begin = (operation: Operation): ReturnType<typeof work> => {

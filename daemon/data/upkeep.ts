@@ -12,7 +12,7 @@ import {
   settings,
   toFleetError,
 } from '../../protocol/index.ts'
-import { erase, type Schedule, snapshotStatusOf, untilSnapshotMs } from '../../rollout/index.ts'
+import { currentSnapshots, erase, type Schedule, snapshotStatusOf, untilSnapshotMs } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { everySeconds } from '../base/every.ts'
 import { readIfThere, unlessMissing } from '../base/state/index.ts'
@@ -162,12 +162,13 @@ export class Upkeep {
     void operations.own(work()).then(() => end(), end)
   }
 
-  private scheduleOf({ lead, settings: data }: DataSet): Schedule | undefined {
+  private scheduleOf({ lead, apps, settings: data }: DataSet): Schedule | undefined {
     if (data === undefined) return void this.seenAt.delete(lead.name)
     const { context, store, peers } = this.parts
     const [repository, chore] = [store.activeOf(lead.name), this.chores.get(`snapshot ${lead.name}`)]
     const copies = repository && this.copies.get(repository)
-    const snapshots = (repository?.catalog.snapshots ?? []).map(snapshot => ({
+    const names = apps.map(({ name }) => name)
+    const snapshots = (repository ? currentSnapshots(repository.catalog, names) : []).map(snapshot => ({
       at: snapshot.at,
       copies: copies?.holdersOf(snapshot).length ?? 0,
       isOffsite: snapshot.isOffsite === true && data.offsite !== undefined,
@@ -175,7 +176,7 @@ export class Upkeep {
     // A snapshot that somebody has taken since shows that the cause has gone.
     if (chore?.failures !== undefined && (snapshots.at(-1)?.at ?? 0) > chore.failures.at)
       Object.assign(chore, { failures: undefined, problem: undefined })
-    if (!this.seenAt.has(lead.name)) this.seenAt.set(lead.name, wallClock())
+    if (!this.seenAt.has(lead.name) || snapshots.length > 0) this.seenAt.set(lead.name, wallClock())
     const others =
       peers.members(context.node.labels().group).filter(member => member.class !== 'intermittent').length - 1
     return {

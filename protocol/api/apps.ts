@@ -124,6 +124,7 @@ const appSchema = z.object({
       reason: z.string(),
       blocked: blockedSchema.optional(),
       remedy: remedySchema.optional(),
+      isRollback: z.boolean().optional(),
       /** True if the plan has `coordination: local`. */
       local: z.boolean().optional(),
       /** The expiry time of a plan with `coordination: local`. No device starts the plan after this time. */

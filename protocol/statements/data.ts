@@ -24,6 +24,8 @@ export const snapshotSchema = z.object({
   /** The first catalog that lists it. */
   sequence: counter,
   isOffsite: z.literal(true).optional(),
+  /** The app's data on that host has since been replaced, as by a restore or a purge. */
+  isOutdated: z.literal(true).optional(),
 })
 export type Snapshot = z.infer<typeof snapshotSchema>
 
@@ -31,7 +33,7 @@ export type Snapshot = z.infer<typeof snapshotSchema>
 export const catalogSchema = z.object({
   repository: repositoryId,
   sequence: counter,
-  /** When the repository was made. */
+  /** When the repository was made, or the app last came to its host or started empty there. */
   since: time,
   /** `damaged`: files are lost, so nothing is added. `deleted`: this only tells holders to delete their copies. */
   state: z.enum(['active', 'damaged', 'deleted']),

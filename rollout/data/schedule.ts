@@ -16,7 +16,7 @@ export interface Schedule {
   readonly snapshots: readonly SnapshotSpread[]
   /** The attempts that have failed since the newest snapshot. */
   readonly failures: { readonly count: number; readonly at: Millis } | undefined
-  /** Since when the app has had data on this host, as far as this daemon has seen. */
+  /** Since when the app has had data on this host and no snapshot of it, as far as this daemon has seen. */
   readonly since: Millis
   /** How long the last snapshot took. */
   readonly tookMs: number

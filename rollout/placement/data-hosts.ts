@@ -141,7 +141,7 @@ export function dataProblemOf(view: MembersView, app: App, holders: readonly Dat
   if (placement === null || !isPinned(placement)) return undefined
   const hosts = placedHosts(view, app)
   if (isDataOutOfUse(holders, hosts))
-    return `${layer} waits for ${placement.fromSnapshot ? 'a failover to its newest snapshot, or for ' : ''}the host with its data: ${describeHolders(holders, hosts)}`
+    return `${layer} waits for the host with its data: ${describeHolders(holders, hosts)}${placement.fromSnapshot ? ', or for a snapshot to fail over to' : ''}`
   const strays = presentIn(view).filter(
     member => assignment?.includes(member.id) && !matchesPlacement(placement, view.labelsOf(member)),
   )

@@ -76,7 +76,7 @@ export const candidatesIn = (repositories: readonly RepositoryView[], node: Node
       release,
       reason,
       host: owner.name,
-      ownSince: owner.node === node ? since : null,
+      ownSince: owner.node === node && at >= since ? since : null,
       isOfApp: true,
       repository,
     }))
@@ -117,7 +117,7 @@ export async function candidatesFor(
       release,
       reason,
       host,
-      ownSince,
+      ownSince: ownSince !== null && at >= ownSince ? ownSince : null,
       isOfApp:
         counted.includes(each) && !(each.group === place.group && place.replicas?.some(({ name }) => name === host)),
     }

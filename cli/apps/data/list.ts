@@ -67,13 +67,13 @@ const OFFSITE: readonly TableColumn<Candidate>[] = [
 
 function lossOf(repository: RepositoryView): string {
   const { app, owner, snapshots, isDamaged } = repository
-  const safe = snapshots.findLast(snapshot => copiesOf({ repository, snapshot }).length > 0)
+  const safe = snapshots.findLast(snapshot => !snapshot.isOutdated && copiesOf({ repository, snapshot }).length > 0)
   if (isDamaged)
     return `${app} on ${owner.name}: files of the snapshots up to ${stamp(snapshots.at(-1)!.at)} are lost, so some may not restore`
   if (!owner.runsApp) return `${app} no longer runs on ${owner.name}, whose snapshots stay until you delete them`
   if (!owner.reachable)
     return `${app} on ${owner.name}: the host is down, and its newest snapshot is ${ago(snapshots.at(-1)!.at)} old`
-  return `${app} on ${owner.name}: losing the host now would lose ${safe === undefined ? 'all its data' : `the writes of the last ${ago(safe.at)}`}`
+  return `${app} on ${owner.name}: losing the host now would lose ${safe === undefined ? 'all its present data' : `the writes of the last ${ago(safe.at)}`}`
 }
 
 /** The groups that may have snapshots of an app, which need not be deployed any more. */

@@ -1,5 +1,12 @@
 // `rollback --with-data`: finds the snapshots that were taken before the releases that are being undone.
-import { type Digest, FleetError, type Plan, type RepositoryView, type SnapshotView } from '../../../protocol/index.ts'
+import {
+  type AppView,
+  type Digest,
+  FleetError,
+  type Plan,
+  type RepositoryView,
+  type SnapshotView,
+} from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { type Signer, signsAlone } from '../../trust/signer.ts'
 import { announce } from '../deploy/report.ts'
@@ -19,6 +26,15 @@ export interface Return {
 interface Found {
   readonly repository: RepositoryView
   readonly snapshot: SnapshotView
+}
+
+/**
+ * Whether the app's last rollout was of a new release that is gone already, but may have changed the data, or was an
+ * attempt to undo that. A move, a restart or a rollback to another release that failed is neither.
+ */
+export function needsOnlyData({ rollout, target }: AppView): boolean {
+  if (rollout === null || target === null) return false
+  return rollout.isRollback ? rollout.image.digest === target.digest : rollout.image.digest !== target.digest
 }
 
 /** For each repository, the earliest of the snapshots from when these apps last left those releases. */

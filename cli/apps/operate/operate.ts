@@ -9,7 +9,7 @@ import { goBack, type Image, type Prepared } from '../../rollouts/go-back.ts'
 import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { assertMayDeploy } from '../../trust/authority.ts'
 import { type Signer, signerOf, signsAlone } from '../../trust/signer.ts'
-import { restoresFor } from '../data/with-data.ts'
+import { needsOnlyData, restoresFor } from '../data/with-data.ts'
 import { isOffline } from '../deploy/devices.ts'
 import { preflight, rosterOf, takingPart, warn } from '../deploy/preflight.ts'
 import { labelOf, manifestOf } from '../deploy/release.ts'
@@ -132,9 +132,7 @@ export async function rollback(
     if (flags.sign === undefined) announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
     return goBack(context, signer, { group, app: name, generation: rollout.generation }, { ...flags, report })
   }
-  // A release that failed is gone already, but what it did to the data is not.
-  const isDataOnly = withData && rollout !== null && target !== null
-  const image = to !== undefined ? releaseNamed(app, to) : isDataOnly ? target : previousOf(app)
+  const image = to !== undefined ? releaseNamed(app, to) : withData && needsOnlyData(app) ? target! : previousOf(app)
   const from = (isActive ? rollout.image : settledTarget(app)) ?? image
   const isInPlace = app.hosts.every(host => !host.reachable || host.digest === image.digest)
   if (image.digest === from.digest && isInPlace && flags.export === undefined && !withData) {

@@ -6,7 +6,7 @@ import type { ExportOptions } from '../../rollouts/export.ts'
 import { giveOrder } from '../../rollouts/order.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
-import { restoresFor } from '../data/with-data.ts'
+import { needsOnlyData, restoresFor } from '../data/with-data.ts'
 import { listed, preflight, rosterOf } from '../deploy/preflight.ts'
 import { announce } from '../deploy/report.ts'
 import { optionsOfLastDeploy } from '../deploy/roll-out.ts'
@@ -101,7 +101,7 @@ export async function rollback(context: Context, name: string, given: Flags & on
   if (running !== undefined) return undo(context, signer, running, flags)
   const last = Math.max(...stack.apps.map(app => app.stack?.lastChange?.deploy ?? 0))
   const changed = stack.apps.filter(app => app.stack?.lastChange?.deploy === last)
-  const failed = stack.apps.find(app => (app.rollout?.generation ?? 0) >= last)
+  const failed = stack.apps.find(app => needsOnlyData(app) && app.rollout!.generation >= last)
   if (withData && failed !== undefined)
     throw new FleetError(
       'refused',

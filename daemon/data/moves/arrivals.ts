@@ -362,6 +362,7 @@ export class Arrivals {
       volumes: volumes.map(name => this.stackOf(content).volume(name)),
       replacements: await this.replacementsOf(directory, content),
     }
+    await this.parts.owner.markOutdated(apps, 'new on this host')
     await writeJournal(directory, journal)
     await swap(context, directory, journal)
     for (const app of apps) await makeDirectory(context.host.dataDirectory(app))

@@ -1,14 +1,8 @@
 // Takes over the apps of a lost host from their newest snapshot. That is a move without the old host, which stays the
 // owner until the commit, and so keeps the apps if it returns before then.
-import {
-  FleetError,
-  LIMITS,
-  type RepositoryView,
-  type SnapshotView,
-  settings,
-  toFleetError,
-} from '../../../protocol/index.ts'
-import { type App, isMoveUnderWay } from '../../../rollout/index.ts'
+import { FleetError, LIMITS, settings, toFleetError } from '../../../protocol/index.ts'
+import { type FailoverSource, isMoveUnderWay, snapshotForFailover } from '../../../rollout/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Failover, Move } from '../context.ts'
 import { listData } from '../listing.ts'
@@ -25,28 +19,6 @@ const RETRY_MS = 5_000
 const KEY_ATTEMPTS = 5
 const POLL_MS = 100
 const READY_WITHIN_MS = 15 * 60_000
-
-interface Candidate {
-  readonly repository: RepositoryView
-  readonly snapshot: SnapshotView
-}
-
-/** Looks among the lost host's snapshots, and those of the data that it took over. All other data was given up. */
-function newestOf(
-  repositories: readonly RepositoryView[],
-  { apps, from }: Failover,
-  { moves }: App,
-): Candidate | undefined {
-  const arrival = moves?.arrived.find(({ node }) => node === from)
-  const isOfThisData = ({ repository: { owner }, snapshot }: Candidate): boolean =>
-    owner.node === from || (owner.node === arrival?.from && snapshot.at <= arrival.at)
-  return repositories
-    .filter(repository => !repository.isDamaged && apps.every(app => repository.apps.includes(app)))
-    .flatMap(repository => repository.snapshots.map(snapshot => ({ repository, snapshot })))
-    .filter(each => each.snapshot.kind === 'files' && each.snapshot.hosts.length > 0 && isOfThisData(each))
-    .sort((a, b) => a.snapshot.at - b.snapshot.at)
-    .at(-1)
-}
 
 export class Failovers {
   /** When this host first saw each failover to be due, and when it last failed at it. */
@@ -86,7 +58,8 @@ export class Failovers {
     await assertRestic(signal)
     for (const app of apps) await this.assertTakesSnapshots(app, signal)
     const { repositories } = await listData(this.parts, node.labels().group, apps[0], signal)
-    const found = newestOf(repositories, failover, moves.app(apps[0]!))
+    const arrival = moves.app(apps[0]!).moves?.arrived.find(each => each.node === from)
+    const found = snapshotForFailover(repositories, { node: from, apps, arrival }, wallClock())
     if (found === undefined) throw new FleetError('not-found', 'no host that is up has a snapshot of it')
     const id = 1 + Math.max(...apps.map(name => moves.app(name).moves?.last ?? 0))
     const move = { id, apps, from, to: network.self, isFailover: true } as const
@@ -116,7 +89,7 @@ export class Failovers {
   }
 
   private async unpack(
-    { repository, snapshot }: Candidate,
+    { repository, snapshot }: FailoverSource,
     work: string,
     target: string,
     operation: Operation,

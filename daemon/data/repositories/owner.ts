@@ -84,8 +84,23 @@ export class Owner {
     )
   }
 
+  /**
+   * Call when the data of these apps is replaced. That makes a snapshot due, and keeps a failover from undoing it. It never
+   * throws, since a damaged repository must not keep an app stopped.
+   */
+  async markOutdated(apps: readonly string[], how: 'replaced' | 'new on this host'): Promise<void> {
+    for (const repository of apps.flatMap(app => this.store.activeOf(app) ?? []))
+      await this.edit(repository, ({ snapshots, since }) => ({
+        snapshots: snapshots.map(snapshot => ({ ...snapshot, isOutdated: true })),
+        since: how === 'replaced' ? since : wallClock(),
+      })).catch(err =>
+        this.context.node.log.error({ err }, `cannot mark the snapshots of ${apps.join(', ')} as outdated`),
+      )
+  }
+
   private async create({ lead, apps, stack }: DataSet, signal: AbortSignal): Promise<Repository> {
     const { network, node, hostName } = this.context
+    const since = wallClock()
     const key = randomBytes(KEY_BYTES)
     const id = repositoryIdOf(network.self, sha256(key))
     const repository = await this.store.ensure(id)
@@ -95,7 +110,7 @@ export class Owner {
         await repository.write('key', key)
         const catalog: Catalog = {
           repository: id,
-          since: wallClock(),
+          since,
           sequence: 0,
           state: 'active',
           group: node.labels().group,

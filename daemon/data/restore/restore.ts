@@ -9,6 +9,7 @@ import { loadFrom } from '../commands.ts'
 import type { DataContext } from '../context.ts'
 import type { DataSet } from '../data-set.ts'
 import type { Operation } from '../operations.ts'
+import type { Owner } from '../repositories/owner.ts'
 import { hasRestic } from '../restic.ts'
 import { assertRoom, diskUse } from '../room.ts'
 import { DUMP, type Snapshots, type Taken } from '../snapshots.ts'
@@ -17,6 +18,7 @@ import { type Layout, layoutOf } from './layout.ts'
 import { isDump, type SourceAccess, type Sources } from './sources.ts'
 import {
   isRenamed,
+  type Journal,
   type Restored,
   readJournal,
   readRestored,
@@ -60,6 +62,7 @@ export class Restores {
     private readonly context: DataContext,
     private readonly snapshots: Snapshots,
     private readonly sources: Sources,
+    private readonly owner: Owner,
   ) {}
 
   /** Returns an empty directory to unpack into. */
@@ -131,7 +134,7 @@ export class Restores {
       }
       operation.report({ step: 'putting the data in place' })
       await writeJournal(set.work, journal)
-      await swap(context, set.work, journal)
+      await this.swap(set.work, journal)
       isSwapped = true
       if (allowDataLoss) keptAt = await setAside(context, set.lead.name, replacedOf(set.work))
       const warnings = unchanged.length === 0 ? [] : [`nothing was restored for ${unchanged.slice(0, 8).join(', ')}`]
@@ -150,7 +153,7 @@ export class Restores {
   async recover(work: string): Promise<void> {
     const journal = await readJournal(work)
     if (journal === undefined) return
-    await swap(this.context, work, journal)
+    await this.swap(work, journal)
     const text = `finished an interrupted restore of ${journal.apps.join(', ')}`
     this.context.node.audit.note({ kind: 'data', subject: journal.apps[0]!, text })
     for (const app of journal.apps) await this.releaseUnlessAwaited(app)
@@ -162,6 +165,11 @@ export class Restores {
     const control = this.context.drivers.get(app)?.dataControl
     const hold = control?.heldFor()
     if (hold?.reason === HELD && (hold.until === undefined || !this.context.isUpdating(app))) await control!.release()
+  }
+
+  private async swap(work: string, journal: Journal): Promise<void> {
+    await this.owner.markOutdated(journal.apps, 'replaced')
+    await swap(this.context, work, journal)
   }
 
   /** Without restic, the data stays in the staging directory. */
@@ -199,6 +207,7 @@ export class Restores {
         before === null ? message : `${message}; snapshot ${before.snapshot.slice(0, 8)} has the data from before`,
       )
     })
+    await this.owner.markOutdated([set.lead.name], 'replaced')
     if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, state: 'loaded', before })
     return taken === undefined ? {} : { snapshot: taken.snapshot }
   }

@@ -106,6 +106,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
             phase: app.phase,
             image: { digest: rollout.image, version: rollout.version },
             reason,
+            ...(group.plan(rollout.plan)?.body.purpose === 'rollback' && { isRollback: true }),
             ...(app.local
               ? { local: true, ...(app.terms?.expires == null ? {} : { expires: app.terms.expires }) }
               : {}),

@@ -33,7 +33,10 @@ export interface LayerInit {
   readonly evidence: LayerEvidence
   readonly dataGate?: DataGate
   readonly appData?:
-    | Pick<AppData, 'planSnapshots' | 'planRestores' | 'settleMoves' | 'admit' | 'statuses' | 'problems'>
+    | Pick<
+        AppData,
+        'planSnapshots' | 'planRestores' | 'settleMoves' | 'beforeInstall' | 'admit' | 'statuses' | 'problems'
+      >
     | undefined
   readonly leases?: Pick<Leases, 'admit'> | undefined
   readonly consents: Pick<Consents, 'current'>

@@ -49,8 +49,11 @@ export function createLayerSteps(
     return update?.kind === 'revert' ? undefined : update?.to
   })
   const checkData = async (image: Digest): Promise<void> => {
-    if (driver.current().digest === undefined) await init.appData?.settleMoves()
+    const isFirst = driver.current().digest === undefined
+    if (isFirst) await init.appData?.settleMoves()
+    const mayHaveOtherData = isFirst || driver.settings().undeployed || (await driver.data?.loss()) !== undefined
     if (shared.value !== undefined) await init.dataGate?.(image, { value: shared.value, plans: shared.planOf })
+    if (mayHaveOtherData) await init.appData?.beforeInstall(layer)
   }
   /** Holds back the first release on this host while its data is on the way, or another host has its lease. */
   const awaitData = async (image: Digest): Promise<ReplacementInput | undefined> => {

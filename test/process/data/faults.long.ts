@@ -151,7 +151,8 @@ describe.skipIf(lacks('restic', PGBENCH, ...MOUNTS))(
       await runs()
       const [now, acknowledged] = [await content(), db.acknowledged.splice(0)]
       expect([old, newer]).toContain(now)
-      const before = now === old ? await snapshot((await snapshotsOf(hosts[0], 'app')).at(-1)!.id) : undefined
+      const saved = (await snapshotsOf(hosts[0], 'app')).findLast(({ reason }) => reason === 'restore')
+      const before = now === old ? await snapshot(saved!.id) : undefined
       expect(before?.content ?? now).toBe(newer)
       expect(missingFrom([...(before?.writes ?? []), ...(await db.writesOn(1))], acknowledged)).toEqual([])
       expect(existsSync(join(hosts[1]!.dir, 'data/.work/app/journal.json'))).toBe(false)
