@@ -9,9 +9,10 @@ import {
 } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { type Signer, signsAlone } from '../../trust/signer.ts'
+import { warn } from '../deploy/preflight.ts'
 import { announce } from '../deploy/report.ts'
 import { readApps } from '../group.ts'
-import { candidatesIn, keyOf, readData } from './choose.ts'
+import { candidatesIn, keyOf, readData, shortId } from './choose.ts'
 import { describeCandidate } from './operate.ts'
 import { carryOut, signOrder } from './order.ts'
 
@@ -94,4 +95,25 @@ export async function restoresFor(
     ])
   }
   return restores
+}
+
+/** Runs a rollback with data. If it fails, names the apps that keep their restored data, and how to get the newer back. */
+export async function reportingRestores(
+  context: Context,
+  group: string,
+  rollback: () => Promise<number>,
+): Promise<number> {
+  const read = async (): Promise<readonly RepositoryView[]> => (await readData(context, group, undefined)).repositories
+  const known = new Set((await read()).flatMap(({ snapshots }) => snapshots.map(({ id }) => id)))
+  const code = await rollback()
+  for (const { app, owner, snapshots } of code === 0 ? [] : await read().catch(() => [])) {
+    // A second restore has put back what the first replaced.
+    const [saved, second] = snapshots.filter(({ id, reason }) => reason === 'restore' && !known.has(id))
+    if (saved !== undefined && second === undefined)
+      warn(
+        context,
+        `${app} on ${owner.name} keeps the restored data; to undo that, run "fleetctl data restore ${app} ${shortId(saved.id)}"`,
+      )
+  }
+  return code
 }

@@ -9,7 +9,7 @@ import { goBack, type Image, type Prepared } from '../../rollouts/go-back.ts'
 import { requireQuorum } from '../../rollouts/quorum-watch.ts'
 import { assertMayDeploy } from '../../trust/authority.ts'
 import { type Signer, signerOf, signsAlone } from '../../trust/signer.ts'
-import { needsOnlyData, restoresFor } from '../data/with-data.ts'
+import { needsOnlyData, reportingRestores, restoresFor } from '../data/with-data.ts'
 import { isOffline } from '../deploy/devices.ts'
 import { preflight, rosterOf, takingPart, warn } from '../deploy/preflight.ts'
 import { labelOf, manifestOf } from '../deploy/release.ts'
@@ -154,7 +154,8 @@ export async function rollback(
       return { ...withAppDefaults(options), hosts: isForAll ? undefined : rosterOf(hosts), restores }
     }
     const way = { group, app: name, from, to: image, replaces: active, prepare }
-    return goBack(context, signer, way, { ...options, report })
+    const run = (): Promise<number> => goBack(context, signer, way, { ...options, report })
+    return withData ? reportingRestores(context, group, run) : run()
   })
 }
 

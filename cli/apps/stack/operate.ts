@@ -6,7 +6,7 @@ import type { ExportOptions } from '../../rollouts/export.ts'
 import { giveOrder } from '../../rollouts/order.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { type Signer, signerOf } from '../../trust/signer.ts'
-import { needsOnlyData, restoresFor } from '../data/with-data.ts'
+import { needsOnlyData, reportingRestores, restoresFor } from '../data/with-data.ts'
 import { listed, preflight, rosterOf } from '../deploy/preflight.ts'
 import { announce } from '../deploy/report.ts'
 import { optionsOfLastDeploy } from '../deploy/roll-out.ts'
@@ -164,7 +164,8 @@ export async function rollback(context: Context, name: string, given: Flags & on
     ...(added.length > 0 ? [`removing ${names(added)}`] : []),
   ]
   announce(context, `rolling back the last deploy of stack ${name}: ${changes.join('; ')}`)
-  const code = await runSteps(context, signer, stack, { steps: ordered, detach: flags.detach })
+  const run = (): Promise<number> => runSteps(context, signer, stack, { steps: ordered, detach: flags.detach })
+  const code = await (withData ? reportingRestores(context, stack.group, run) : run())
   if (code === 0 && !flags.detach) announce(context, `stack ${name} was rolled back`)
   return code
 }

@@ -63,11 +63,26 @@ describe.skipIf(lacks('restic'))('rollouts and data', { timeout: 90_000 }, () =>
         0,
       )
       writeFileSync(broken, '')
-      expectExit(await hosts[0].ctl('rollback', app, '--with-data'), 3)
+      const failed = await hosts[0].ctl('rollback', app, '--with-data')
+      expectExit(failed, 3)
+      expect(failed.stderr).not.toContain('keeps the restored data')
       await untilHealthyOn(app, 'v2')
       expect(rowsOf(app)).toBe('second')
     },
   )
+
+  test('a rollback that fails after it has loaded a dump says how to get the newer data back', async () => {
+    const broken = join(box.dir, 'dumped.broken')
+    const data = { ...RARELY, dump: 'cat $FLEET_DATA/rows', load: 'cat > $FLEET_DATA/rows' }
+    expectExit(await release('dumped', 'v1', `test ! -e ${broken}`, { data, rollout: LONG_ENOUGH_TO_FAIL }), 0)
+    expectExit(await release('dumped', 'v2', '', { data, rollout: LONG_ENOUGH_TO_FAIL }), 0)
+    writeFileSync(dataOf(hosts[1]!, 'dumped', 'rows'), 'second')
+    writeFileSync(broken, '')
+    const { stderr } = await hosts[0].ctl('rollback', 'dumped', '--with-data')
+    const [, command] = /dumped on n1 keeps the restored data; to undo that, run "fleetctl (.*)"/.exec(stderr)!
+    await ctl(...command!.split(' '))
+    expect(rowsOf('dumped')).toBe('second')
+  })
 
   test('a preDeploy does not run if the snapshot fails, unless the deploy is forced', async () => {
     const data = { ...RARELY, dump: 'echo no dump >&2; false', load: 'cat' }
