@@ -4,6 +4,7 @@ import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
+import { SOON } from '../placement/support.ts'
 import { BALANCED, PGBENCH, POSTGRES, type PostgresApp, postgresApp } from './postgres-app.ts'
 import { dataOf, deployScript, RARELY, sh, snapshotsOf, succeeds, takeSnapshot } from './support.ts'
 import { missingFrom } from './write-client.ts'
@@ -115,9 +116,12 @@ describe.skipIf(lacks('restic', 'sqlite3', PGBENCH))('snapshots of databases', {
     expect(await sql('select name from users')).toBe('ada')
     expect(await sh('head -n 1 "$1"', dataOf(hosts[1]!, 'db', 'pg/postmaster.pid'))).toBe(pid)
 
+    const newest = async () => (await snapshotsOf(hosts[0], 'db')).at(-1)!
+    await expect.poll(newest, SOON).toMatchObject({ reason: 'schedule', kind: 'dump' })
+    const last = await newest()
     await sql('drop table users')
     const failed = await hosts[0].ctl('data', 'snapshot', 'db')
     expect(failed.stderr).toMatch(/data.dump failed: pg_dump: error: no matching tables/)
-    expect((await snapshotsOf(hosts[0], 'db')).at(-1)!.reason).toBe('restore')
+    expect((await newest()).id).toBe(last.id)
   })
 })
