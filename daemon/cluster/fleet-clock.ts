@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { fields, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { span } from '../../protocol/input/duration.ts'
-import { timeLimit, unlessAborted } from '../base/time-limit.ts'
+import { pause, timeLimit, unlessAborted } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 import { defineRpc, EMPTY, message } from '../network/rpc/define.ts'
 
@@ -11,6 +11,7 @@ const MAX_ASKED = 4
 const REQUEST_TIMEOUT_MS = 4_000
 /** How long a ledger write waits for a comparison. */
 const WAIT_MS = 500
+const DISPUTE_POLL_MS = 200
 /** Clocks that differ by less than this agree. */
 const TOLERANCE_MS = 5_000
 /** How long a comparison holds, if it confirmed the host's clock and if it did not. */
@@ -47,6 +48,8 @@ export class FleetClock {
   /** The last comparison. `wall` is the host's clock at the monotonic time `at`. */
   private last: { readonly at: number; readonly wall: number; readonly offset: number; readonly isAgreed: boolean }
   private hasCompared = false
+  /** Whether the neighbours that last answered left the clocks split. */
+  private isSplit = false
   private comparing: Promise<void> | undefined
 
   /** Registers an RPC service, so call it before the network starts. */
@@ -77,6 +80,18 @@ export class FleetClock {
       await unlessAborted(this.compare(), timeLimit(WAIT_MS))
     if (isInDoubt()) return false
     return this.last.isAgreed || !expectsPeers || monotonic() - this.startedAt >= STARTUP_MS
+  }
+
+  /**
+   * Like `confirm`, but waits for more neighbours while those so far, or the time that a member has `claimed`, say that
+   * this clock is wrong.
+   */
+  async settle(signal: AbortSignal, claimed?: Millis): Promise<void> {
+    const isContradicted = claimed !== undefined && Math.abs(claimed - this.now()) >= TOLERANCE_MS
+    while (!(await this.confirm()) && (isContradicted || this.isSplit) && !signal.aborted) {
+      await pause(DISPUTE_POLL_MS, signal)
+      void this.compare()
+    }
   }
 
   /** How far the host's clock was moved since the last comparison. */
@@ -126,6 +141,7 @@ export class FleetClock {
         { event: 'clock-outvoted', aheadMs: -Math.round(agreed) },
         `this host's clock is ${span(Math.abs(agreed))} ${agreed < 0 ? 'ahead of' : 'behind'} its neighbours', so jobs follow theirs; enable NTP`,
       )
+    this.isSplit = agreed === undefined
     this.last = { at, wall, offset: agreed ?? 0, isAgreed: agreed !== undefined }
   }
 }

@@ -102,7 +102,7 @@ export function createLedgerTable(context: LedgerContext, onValue: GroupLedgerDe
     stats: deps.stats,
     async propose(group, action, signal) {
       // Another member's action gets its time from the voter that proposes it.
-      if (known(group)?.voters.includes(self)) await fleetClock.confirm()
+      if (known(group)?.voters.includes(self)) await fleetClock.settle(signal)
       return of(group).propose(fleetClock.offset() === 0 ? action : withVoterTime(action, fleetClock.now(), 0), signal)
     },
     read: (group, signal) => of(group).read(signal),

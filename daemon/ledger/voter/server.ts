@@ -135,7 +135,7 @@ export function serveVoter(context: LedgerContext, groups: LedgerTable): void {
     // Queue the costly decoding: each permit request lists the hosts that are down, and all hosts may ask at once.
     const { group, action, base } = await inTurn(() => decodeProposal(body, openPlan))
     if (!isKnown(group)) refuseGroup(from, group)
-    if (action !== null) await fleetClock.confirm()
+    if (action !== null && 'now' in action) await fleetClock.settle(signal, action.now)
     const stamped = action && withVoterTime(action, fleetClock.now(), 0)
     const outcome = await proposeFor(from, { group, action: stamped }, signal)
     const answer = await inTurn(() => encodeAnswer(outcome, base && groups.of(group).announcements.get(base)))

@@ -77,8 +77,8 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
       case 'propose':
         return spawn(async () => {
           const { action } = effect
-          const isScheduled = action.type === 'claim' && action.job !== PRE_DEPLOY
-          if (isScheduled && !((await clock.confirm()) && action.due <= clock.now()))
+          const isEarly = (): boolean => action.type === 'claim' && action.due > clock.now()
+          if (action.job !== PRE_DEPLOY && (!(await clock.confirm()) || isEarly()))
             return { type: 'answered', action, app: null }
           const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => propose(action, limit)).catch(
             () => undefined,

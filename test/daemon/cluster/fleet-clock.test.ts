@@ -63,6 +63,23 @@ test('a restarted daemon waits a while for a majority', async () => {
   expect(await clock.confirm()).toBe(true)
 })
 
+test.each([
+  ['a member that claims another time', [], TODAY],
+  ['its first neighbour', [0], undefined],
+])('a restarted daemon whose clock is contradicted by %s waits for more neighbours', async (_, peers, claimed) => {
+  const { world, clock, hoursAhead } = hostWith(2, peers, true)
+  await clock.confirm()
+  const settled = clock.settle(new AbortController().signal, claimed).then(hoursAhead)
+  world.peers = [0, 0]
+  expect(await settled).toBe(0)
+})
+
+test('a clock that nothing contradicts holds up no write, even if no neighbour can confirm it', async () => {
+  const { world, clock } = hostWith(0, ['too old'], true)
+  await clock.settle(new AbortController().signal, TODAY)
+  expect(world.requests).toBe(1)
+})
+
 test('a confirmed clock costs no requests for minutes', async () => {
   const { world, confirmed } = hostWith(0, [0, 0, 0, 0, 0, 0])
   for (; world.elapsed < 300_000; world.elapsed += 10_000) await confirmed()

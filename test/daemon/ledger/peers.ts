@@ -102,7 +102,7 @@ export function ledgerPeers(policy = {}) {
       },
       directory: { find, all: () => ids.map(find) },
       validator: { checkStart: () => undefined, auditForged: () => undefined },
-      fleetClock: { now: () => now(), offset: () => 0, confirm: async () => true },
+      fleetClock: { now: () => now(), offset: () => 0, settle: async () => undefined },
     } as never
     const groups = createLedgerTable(context, () => undefined)
     serveVoter(context, groups)
