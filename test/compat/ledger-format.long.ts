@@ -7,7 +7,7 @@ import { getJson } from '../support/http.ts'
 import { votersBecome } from '../support/voters.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
-import { isAlive, membersThat, type Operator, operator } from './support.ts'
+import { isAlive, isGarbled, membersThat, type Operator, operator } from './support.ts'
 
 // Upgrades three fleetd 0.2 hosts that have two apps, a paused rollout and an outstanding permit. The tests run in
 // order.
@@ -69,7 +69,7 @@ async function expectOldFleetctlsToRead(): Promise<void> {
     for (const line of lines) {
       const result = await old.run(...line.split(' '))
       expectExit(result, 0)
-      expect(result.stdout, line).not.toMatch(/undefined|NaN|\[object/)
+      expect(isGarbled(result.stdout), `${line}: ${result.stdout}`).toBe(false)
     }
     const { generation, phase } = await ledger()
     expect(await old.json('rollout', 'status')).toMatchObject({ generation, phase })

@@ -10,6 +10,7 @@ import {
   appLayer,
   buildApp,
   isAlive,
+  isGarbled,
   membersThat,
   type Operator,
   operator,
@@ -139,7 +140,7 @@ test.each([
     const limit = pLimit(2)
     const read = async (line: string) => ({ line, ...(await ctl.run(...line.split(' '))) })
     const results = await Promise.all(READS.map(line => limit(read, line)))
-    expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
+    expect(results.filter(({ code, stdout }) => code !== 0 || isGarbled(stdout))).toEqual([])
   },
   90_000,
 )

@@ -9,7 +9,7 @@ import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support
 import { getJson } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
-import { buildApp, isAlive, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
+import { buildApp, isAlive, isGarbled, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
 
 // Starts two hosts on fleetd 0.2, then upgrades only n0 to get a mixed-version fleet. The tests run in order.
 
@@ -191,7 +191,7 @@ test("read-only commands of each fleetctl work against the other version's daemo
   const results = await Promise.all(
     READS.flatMap(line => [oldCtl(upgraded), newCtl(other)].map(ctl => limit(read, ctl, line))),
   )
-  expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
+  expect(results.filter(({ code, stdout }) => code !== 0 || isGarbled(stdout))).toEqual([])
 })
 
 test('a current daemon joins with a 0.2 invite and runs the app, but cannot join with a revoked invite', async () => {

@@ -10,7 +10,7 @@ import { getJson, membersAt } from '../support/http.ts'
 import { terminate, votersBecome } from '../support/voters.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
-import { isRunning, metricNames, type Operator, operator } from './support.ts'
+import { isGarbled, isRunning, metricNames, type Operator, operator } from './support.ts'
 
 // Starts three voters on fleetd 0.3 and deploys three apps. The database's host is upgraded first, and the other hosts
 // at the end. The tests run in order.
@@ -246,7 +246,7 @@ test("read-only commands of each fleetctl work against the other version's daemo
   const results = await Promise.all(
     READS.flatMap(line => [oldCtl(hosts[0]), newCtl(hosts[1])].map(ctl => limit(read, ctl, line))),
   )
-  expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
+  expect(results.filter(({ code, stdout }) => code !== 0 || isGarbled(stdout))).toEqual([])
 })
 
 test('replicas fail over from an old host to a new one and back, while the database waits for its host', async () => {

@@ -126,3 +126,7 @@ export async function metricNames(host: Daemon): Promise<string[]> {
   // Include labels only for layer metrics, because transfer and peer series do not exist until their first event.
   return [...new Set([...types, ...labelled.filter(name => name.includes('layer'))])]
 }
+
+/** Whether output shows a missing or mistyped field. Node ids, keys and temporary names may spell `NaN` by chance. */
+export const isGarbled = (output: string): boolean =>
+  /undefined|NaN|\[object/.test(output.replaceAll(/\w{40,}|fleetd-test-\w+/g, ''))

@@ -153,7 +153,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     expect(await reportOf(a)).toBe(answersAfter('apple').report)
     expect(containers()).toEqual(expect.arrayContaining(before))
     const probe =
-      'for db in db db.other.stack.fleet; do nc -w 1 $db 5432 </dev/null && echo reached || echo blocked; done'
+      'for db in db db.other.stack.fleet; do nc -w 1 $db 5432 </dev/null 2>&1 && echo reached || echo blocked; done'
     expect(await type(`fleetctl run shop-web -- sh -c '${probe}'`)).toMatch(/^reached\n(.*\n)*blocked\n$/)
   })
 
