@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander'
 import { APPS } from './apps/commands.ts'
 import { DATA } from './apps/data/commands.ts'
+import { JOBS } from './apps/jobs/commands.ts'
 import { SECRET } from './apps/secrets/commands.ts'
 import { COMPLETION } from './completion/commands.ts'
 import { CONTEXT } from './connection/contexts/commands.ts'
@@ -18,6 +19,8 @@ import { DRIFT, EVIDENCE, HOTFIX } from './nodes/drift/commands.ts'
 import { LEDGER, ROLLOUT } from './rollouts/commands.ts'
 import { type Group, nameOf, type Section, type Spec } from './spec.ts'
 import { AUDIT, INVITES, KEY, POLICY, TRUST } from './trust/commands.ts'
+import { UI } from './ui/commands.ts'
+import { USAGE } from './usage/commands.ts'
 
 const GROUPS: readonly Group[] = [
   HOST,
@@ -36,7 +39,19 @@ const GROUPS: readonly Group[] = [
   KEY,
 ]
 
-const COMMANDS: readonly Spec[] = [...APPS, ...TRUST, ...MEMBERS, ...EVENTS, ...DRIFT, DOCTOR, UPGRADE, COMPLETION]
+const COMMANDS: readonly Spec[] = [
+  ...APPS,
+  ...JOBS,
+  ...USAGE,
+  ...UI,
+  ...TRUST,
+  ...MEMBERS,
+  ...EVENTS,
+  ...DRIFT,
+  DOCTOR,
+  UPGRADE,
+  COMPLETION,
+]
 
 /** The definitions of all commands and command groups. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const
@@ -46,7 +61,7 @@ const BY_NAME: ReadonlyMap<string, Spec | Group> = new Map([...COMMANDS, ...GROU
 /** All commands, grouped under their headings for --help, the man page and the reference. */
 export const SECTIONS: readonly Section[] = HEADINGS.map(({ heading, names }) => ({
   heading,
-  entries: names.map(name => BY_NAME.get(name)!),
+  entries: names.flatMap(name => BY_NAME.get(name) ?? []),
 }))
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {

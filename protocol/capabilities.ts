@@ -25,6 +25,7 @@ export const FEATURES = [
   STACKS_FEATURE,
   'snapshots',
   MOVES_FEATURE,
+  'operations',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -76,6 +77,12 @@ const FEATURE_FOR = {
   deploysStacks: STACKS_FEATURE,
   holdsSnapshots: 'snapshots',
   movesData: MOVES_FEATURE,
+  sendsAlerts: 'operations',
+  reportsUsage: 'operations',
+  runsExec: 'operations',
+  runsJobsOnRequest: 'operations',
+  stopsApps: 'operations',
+  healsApps: 'operations',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

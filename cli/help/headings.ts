@@ -8,11 +8,11 @@ const under = (heading: string, names: string): Heading => ({ heading, names: na
 
 /** The sections of `fleetctl --help`. Each command or command group is in exactly one. A section lists at most 15. */
 export const HEADINGS: readonly Heading[] = [
-  under('Everyday commands', 'deploy status ps logs rollback secret data members doctor'),
-  under('Apps and rollouts', 'restart scale move run jobs services undeploy rollout image ledger'),
+  under('Everyday commands', 'deploy status ps top logs rollback secret data members doctor ui'),
+  under('Apps and rollouts', 'restart stop start scale move run exec jobs services undeploy rollout image ledger'),
   under('Hosts and membership', 'host init invite invites join info tags node upgrade shutdown leave force-leave'),
   under('Drift and repair', 'divergence drift why hotfix taint evidence promises report'),
   under('Keys and trust', 'key policy revoke audit'),
-  under('Events and network', 'event events query monitor reachability rtt'),
+  under('Events and network', 'notify event events query monitor reachability rtt'),
   under('fleetctl itself', 'context completion version'),
 ]
