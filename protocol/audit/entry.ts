@@ -20,6 +20,7 @@ export const AUDIT_KINDS = [
   'activated',
   'healthy',
   'rolled-back',
+  'restarted',
   // operators
   'policy',
   'policy-refused',

@@ -22,8 +22,8 @@ export const evidenceSchema = z.object({
   slot: z.string().max(8),
   at: time,
   /**
-   * Why the evidence was saved. `marked`: the slot is being reinstalled. `failed`: its image was unhealthy and is being
-   * rolled back. `replaced`: the host and its disks are being terminated.
+   * Why the evidence was saved. `marked`: the slot is being reinstalled. `failed`: its program was unhealthy, and is
+   * being rolled back or restarted. `replaced`: the host and its disks are being terminated.
    */
   cause: openEnum(z.enum(['marked', 'failed', 'replaced'])),
   reason: text,

@@ -41,6 +41,11 @@ export const runProblems = (run: RunSettings, isContainer: boolean): RunProblem[
     'restart',
     'a one-shot app is never restarted; remove this setting',
   ),
+  ...problemIf(
+    typeof run.restartAfter === 'number' && run.restart === 'never',
+    'restartAfter',
+    'a program with "restart: never" is not restarted; remove one of the two settings',
+  ),
 ]
 
 function programProblems(run: RunSettings): RunProblem[] {

@@ -7,7 +7,7 @@ import { containerFields } from './container.ts'
 import { containerOptionFields, containerUser } from './container-options.ts'
 import { dataSchema } from './data.ts'
 import { domainsFields } from './domains.ts'
-import { duration, longDuration } from './durations.ts'
+import { delayOrNever, duration, longDuration } from './durations.ts'
 import { fileFields } from './files.ts'
 import { jobFields } from './jobs.ts'
 import { networkFields } from './network.ts'
@@ -85,6 +85,8 @@ export const programFields = {
   stopSignal: stopSignal.optional(),
   /** Which of a program's processes get the stop signal. Defaults to `main`. */
   killMode: z.enum(['main', 'all']).optional(),
+  /** How long a running program may fail its checks before it is restarted. The default follows its placement. */
+  restartAfter: delayOrNever.optional(),
   resources: resourcesSchema.optional(),
 }
 

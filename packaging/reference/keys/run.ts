@@ -67,6 +67,10 @@ export const PROGRAM: Notes = {
   ...LAYER,
   writable:
     'Scratch paths in the otherwise read-only slot. They last through restarts, but not through a deploy or rollback. A missing path is created as a directory, unless it has an extension and no final `/`. For a container: directories, relative to `/`, that start empty.',
+  restartAfter: {
+    text: 'How long a running program may fail its checks before it is restarted, or `never`. The host saves evidence first, and waits twice as long after each restart that does not help.',
+    default: "half of an app's `placement.failover` time if it has one, otherwise `never`",
+  },
   stopTimeout: 'How long the program has to exit after its stop signal. Every process that is left then gets SIGKILL.',
   stopSignal: {
     text: 'The signal that asks the program to stop. `SIG` may be left out.',
