@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { severity } from '../alerts.ts'
 import { manifestSchema } from '../images/manifest.ts'
 import { releaseSchema } from '../images/release.ts'
 import { LIMITS } from '../limits.ts'
@@ -109,6 +110,17 @@ const domainViewSchema = z.object({
 })
 export type DomainView = z.infer<typeof domainViewSchema>
 
+/** Something wrong with an app as a whole, such as a failing job. `text` does not name the app. */
+const appProblemSchema = z.object({
+  code: z.string(),
+  severity,
+  text: z.string(),
+  /** A sentence. */
+  remedy: z.string(),
+  command: z.string().optional(),
+})
+export type AppProblem = z.infer<typeof appProblemSchema>
+
 const appSchema = z.object({
   /** The app's name, which is also the name of its layer. */
   app: label,
@@ -149,7 +161,10 @@ const appSchema = z.object({
   onTarget: counter,
   healthy: counter,
   hosts: list(appHostSchema),
+  problems: list(appProblemSchema).optional(),
   placement: placementSchema.optional(),
+  /** Set if the next deploy or scale would spread the replicas over more zones. */
+  canSpread: z.literal(true).optional(),
   /** With `placement.replicas`: how many hosts are assigned a replica, whether or not they are up. */
   assigned: counter.optional(),
   /** Set if the app has stored data, or has a `problem`. */

@@ -2,6 +2,7 @@
 // requests with these schemas. fleetctl imports only their types, so that it starts fast. The route table is not
 // exported here, so that a daemon does not build it until the first request arrives.
 
+export * from './alerts.ts'
 export * from './apps.ts'
 export type * from './audit.ts'
 export type * from './checkup.ts'

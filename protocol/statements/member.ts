@@ -236,6 +236,17 @@ export type PromiseReport = z.infer<typeof promiseReportSchema>
 const inventorySchema = z.object({ of: digest, lacking: z.array(digest).max(LIMITS.lackingCopies) })
 export type Inventory = z.infer<typeof inventorySchema>
 
+export const MAX_HOST_TROUBLES = 4
+export const MAX_TROUBLE_CAUSE = 400
+
+/** What only the host itself can notice. `subject` is a directory or a domain. */
+const hostTroubleSchema = z.object({
+  kind: openEnum(z.enum(['disk', 'certificate'])),
+  subject: z.string().max(253),
+  cause: z.string().max(MAX_TROUBLE_CAUSE),
+})
+export type HostTrouble = z.infer<typeof hostTroubleSchema>
+
 /** A node's health report: small and frequently updated. Its (epoch, seq) is counted separately from the record's. */
 export const healthReportSchema = z.object({
   node: nodeId,
@@ -264,6 +275,7 @@ export const healthReportSchema = z.object({
   /** The health of the record's services. A service that is missing here does not count as healthy. */
   services: byName(serviceReportSchema, LIMITS.services).optional(),
   promises: byName(promiseReportSchema, LIMITS.promises).optional(),
+  troubles: z.array(hostTroubleSchema).max(MAX_HOST_TROUBLES).readonly().optional().catch(undefined),
 })
 export type HealthReport = z.infer<typeof healthReportSchema>
 export const HEALTH_REPORT: StatementKind<HealthReport> = {
