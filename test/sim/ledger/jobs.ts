@@ -72,6 +72,7 @@ function perform(world: World, host: Host, layer: Layer, effect: JobEffect): voi
       if (mine === layer.jobWakes) input(world, host, layer, { type: 'wake' })
     })
   }
+  if (effect.type !== 'propose') return
   const { action } = effect
   const own = world.broken === 'claim-by-gossip' && action.type === 'claim' && apply(host.heard!, action, world.plan)
   if (own && !isRefusal(own))
