@@ -20,6 +20,7 @@ import type { Logs } from '../host/logs/index.ts'
 import type { PrivateNames } from '../host/private-network/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
 import type { Secrets } from '../host/secrets/index.ts'
+import type { Usage } from '../host/usage/index.ts'
 import type { Images, Retention, Scrub, SpareCopies } from '../images/index.ts'
 import type { ReplicaOrders, Replicator } from '../images/replicas/index.ts'
 import type { Pushes } from '../images/tags/index.ts'
@@ -100,6 +101,7 @@ export interface HostDeps {
   readonly promises: HostPromises
   readonly secrets: Secrets
   readonly logs: Logs
+  readonly usage: Pick<Usage, 'ask' | 'current'>
   readonly oneOffs: OneOffs
   readonly data: Pick<AppData, 'list' | 'verifyCopies' | 'statuses'>
   readonly privateNames?: PrivateNames | undefined

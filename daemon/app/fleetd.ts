@@ -130,6 +130,7 @@ export async function startFleetd(
         promises,
         secrets,
         logs: host.logs,
+        usage: host.usage,
         oneOffs: host.oneOffs,
         data: host.data,
         privateNames: host.privateNetwork,

@@ -23,6 +23,7 @@ import { SECRET_ROUTES } from './secrets.ts'
 import * as services from './services.ts'
 import { STACK_ROUTES } from './stacks.ts'
 import { UPLOAD_ROUTES } from './uploads.ts'
+import { USAGE_ROUTES } from './usage.ts'
 import { leftSchema, VOTER_ROUTES } from './voters.ts'
 
 const image = z.strictObject({ ref: imageRef })
@@ -350,6 +351,7 @@ export const ROUTES = {
   ...SECRET_ROUTES,
   ...STACK_ROUTES,
   ...UPLOAD_ROUTES,
+  ...USAGE_ROUTES,
   ...VOTER_ROUTES,
 } as const satisfies Record<string, Route>
 

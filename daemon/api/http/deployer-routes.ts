@@ -174,6 +174,23 @@ const APPS: DeployerRoutes = {
       unknown: unknown.filter(group => scope.allows({ group })),
     }
   },
+  async 'GET /v1/usage'({ all, scope }, received, signal) {
+    const { app, group } = received.query
+    scope.demand({ ...(app === undefined ? {} : { app }), ...(group === undefined ? {} : { group }) })
+    const { hosts, missing, omitted } = await all['GET /v1/usage'](received, signal)
+    const visible = hosts.map(({ group, apps, ...host }) => ({
+      ...host,
+      group,
+      // Their paths and their use would tell of other apps.
+      disks: [],
+      apps: apps.filter(({ app, stack }) => scope.allows({ group, layer: app, stack })),
+    }))
+    return {
+      hosts: visible.filter(({ apps }) => apps.length > 0),
+      missing: missing.filter(({ group }) => scope.allows({ group })),
+      omitted,
+    }
+  },
   async 'GET /v1/secrets/:group'({ all, scope }, received, signal) {
     const { group } = received.params
     scope.demand({ group })

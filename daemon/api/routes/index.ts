@@ -22,6 +22,7 @@ import { rolloutHandlers } from './rollouts.ts'
 import { secretHandlers } from './secrets.ts'
 import { stackHandlers } from './stacks.ts'
 import { uploadHandlers } from './uploads.ts'
+import { usageHandlers } from './usage.ts'
 
 export { createDeployers } from './deployer-checks.ts'
 export { runTunnel } from './jobs.ts'
@@ -45,6 +46,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...jobHandlers(deps),
   ...dataHandlers(deps),
   ...logHandlers(deps),
+  ...usageHandlers(deps),
   ...secretHandlers(deps),
   ...driftHandlers(deps),
   ...auditHandlers(deps),

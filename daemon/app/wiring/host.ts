@@ -6,6 +6,7 @@ import { IngressDirectory } from '../../host/ingress/index.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import { openPortGuard } from '../../host/ports/index.ts'
 import type { PrivateNetwork } from '../../host/private-network/index.ts'
+import { createUsage, type Usage } from '../../host/usage/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { usableAddresses } from '../../network/addresses/advertised.ts'
 import {
@@ -62,6 +63,7 @@ export interface HostParts {
   /** Undefined under an unprivileged daemon. */
   readonly privateNetwork: PrivateNetwork | undefined
   readonly logs: Logs
+  readonly usage: Usage
   readonly oneOffs: OneOffs
   readonly data: AppData
   readonly appPeers: AppPeers
@@ -272,6 +274,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       return driver && { driver, directory: directories.pathOf(name) }
     },
   })
+  const usage = createUsage({ network: memberNetwork, drivers: layers.drivers, dataDir: dataDir.path, log })
 
   const { manifestOf } = programHost
   const oneOffs = await createOneOffs(node, {
@@ -299,6 +302,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     shared,
     privateNetwork,
     logs,
+    usage,
     oneOffs,
     data,
     appPeers,
@@ -322,6 +326,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       downtime.start(reboots.isLocked())
       services.start()
       promises.start()
+      usage.start()
     },
     async enterGroup(group) {
       await enterGroup(dataDir, group, formerGroups, layers.all)
@@ -347,6 +352,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       await jobs.stop()
       await releaseLayers.stop()
       await logs.stop()
+      await usage.stop()
       await ingress.stop()
       await secrets.stop()
       await promises.stop()

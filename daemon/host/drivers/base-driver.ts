@@ -97,6 +97,7 @@ export interface DriverRunner {
   readonly data?: Driver['data']
   readonly dataControl?: Driver['dataControl']
   readonly pids?: Driver['pids']
+  readonly metering?: { readonly describe: Driver['metered']; countRestart(): void }
   readonly names?: Driver['names']
   /** Cleans up after an incomplete image switch by returning to the image that is still recorded as current. */
   resume?(): Promise<void>
@@ -289,9 +290,17 @@ export function createBaseDriver(
     data: runner.data,
     dataControl: runner.dataControl,
     pids: runner.pids,
+    metered: runner.metering?.describe,
     names: runner.names,
     settings: active,
     restartedFor: () => restartedFor,
+    restartIfFailing: pid =>
+      inTurn(undefined, async () => {
+        if (runner.state().pid !== pid || monitor.health().health !== 'failing') return false
+        runner.metering?.countRestart()
+        await runner.restart()
+        return true
+      }),
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
 
     current: () => slots.current(),

@@ -13,6 +13,7 @@ import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
 import type { DataControl } from './data/control.ts'
 import type { PrivateInstance } from './private-network.ts'
 import type { ProgramState } from './program-state.ts'
+import type { MeteredApp } from './supervised/metering.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -81,6 +82,8 @@ export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
   readonly completed?: LayerStatus['completed']
   /** Set if systemd runs the program. */
   readonly unit?: string | undefined
+  /** Absent unless the settings decide it. */
+  readonly restartAfter?: RunSettings['restartAfter']
 }
 
 /** Builds the settings of a layer that takes them from the host's configuration, whichever image it runs. */
@@ -176,6 +179,8 @@ export interface DriverSteps {
   settle(failed?: boolean): Promise<void>
   /** The id of the last restart plan that was carried out. */
   restartedFor(): Digest | undefined
+  /** Restarts the program if this process of it still fails its checks, and says whether it did. */
+  restartIfFailing?(pid: number): Promise<boolean>
   /**
    * Present only if the layer is the host itself. In that case `flip` launches a successor host with the image (only
    * one, even if repeated), and `undrain` terminates that successor. Only `retire` changes this host.
@@ -287,6 +292,8 @@ export interface DriverHealth {
   hasExitedUnnoticed?(): Promise<boolean>
   /** Lists the program's processes. Present only if fleetd runs the layer's program. */
   readonly pids?: (() => Promise<number[]>) | undefined
+  /** Present only if fleetd runs the layer's program. Returns undefined if the app is not on this host. */
+  readonly metered?: (() => MeteredApp | undefined) | undefined
   /**
    * `passing`: the program runs, every check has passed since it started, and none has reached its failure threshold.
    * `failing`: the program does not run, or a check has reached that threshold.

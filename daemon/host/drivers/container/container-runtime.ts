@@ -8,7 +8,7 @@ import { isForwarded } from '../private-network.ts'
 import type { Colour } from '../process/colours.ts'
 import type { Invocation } from '../process/program.ts'
 import type { ExitCause } from '../process/supervisor.ts'
-import type { OneOff, ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
+import type { OneOff, ProgramInstance, Runtime, RuntimeInit, Whereabouts } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
 import { AppData, accessFor } from './access.ts'
 import { Container, type ContainerInit, writeIfChanged } from './container.ts'
@@ -221,6 +221,11 @@ export class ContainerRuntime implements Runtime {
 
   async isRunning(colour: Colour): Promise<boolean> {
     return (await inspect(await this.engine(), this.main[colour].name))?.State.Running === true
+  }
+
+  async locate(colour: Colour): Promise<Whereabouts | undefined> {
+    const found = await inspect(await this.engine(), this.main[colour].name)
+    return found?.State.Running === true ? { pids: [found.State.Pid], cgroup: found.Id } : undefined
   }
 
   async pausable(): Promise<Pausable | undefined> {

@@ -6,6 +6,7 @@ const bindingSchema = z.object({ HostIp: z.string(), HostPort: z.string() })
 const addressesSchema = z.object({ IPAddress: z.string().optional(), GlobalIPv6Address: z.string().optional() })
 
 const containerSchema = z.object({
+  Id: z.string(),
   Image: z.string(),
   State: z.object({
     Running: z.boolean(),

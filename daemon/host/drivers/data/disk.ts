@@ -93,6 +93,8 @@ export async function createdAt(path: string): Promise<Millis> {
 export interface Mount {
   readonly point: string
   readonly type: string
+  /** The same for all mounts of one file system. */
+  readonly device: string
 }
 
 /** Reads the mount table, proc_pid_mountinfo(5). */
@@ -100,6 +102,7 @@ export async function readMounts(): Promise<Mount[]> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8').catch(() => '')).split('\n').filter(Boolean)
   return lines.map(line => ({
     point: line.split(' ')[4]!.replace(/\\([0-7]{3})/g, (_, code) => String.fromCharCode(Number.parseInt(code, 8))),
+    device: line.split(' ')[2]!,
     type: line.split(' - ')[1]!.split(' ')[0]!,
   }))
 }

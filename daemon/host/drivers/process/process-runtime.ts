@@ -21,8 +21,8 @@ const argumentsOf = (command: RunSettings['command'] = []): string[] =>
 /** Runs the slot's program as a plain host process. Running it as another user requires fleetd to run as root. */
 export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime {
   const data = host.dataDirectory(layer)
-  const groupOf = (colour: Colour): LimitGroup => new LimitGroup(colouredName(colour, `app-${layer}`), layer)
-  const groups = { blue: groupOf('blue'), green: groupOf('green') }
+  const nameOf = (colour: Colour): string => colouredName(colour, `app-${layer}`)
+  const groups = { blue: new LimitGroup(nameOf('blue'), layer), green: new LimitGroup(nameOf('green'), layer) }
 
   async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
     if (!isRoot()) return undefined
@@ -126,6 +126,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       if ((await groups.blue.contains(pid)) || (await groups.green.contains(pid))) return undefined
       return `the program was started without its CPU and memory limits; see the daemon's log, and run "fleetctl restart ${layer}"`
     },
+    locate: async (colour, supervised) => ({ pids: await supervised(), cgroup: nameOf(colour) }),
     exitCause: async colour => ((await groups[colour].ranOutOfMemory()) ? 'out-of-memory' : undefined),
     stopped: colour =>
       groups[colour].remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),

@@ -10,6 +10,9 @@ export interface ProcessInfo extends ProcessIdentity {
   readonly session: number
   /** True for a zombie whose threads have all ended. In a container without an init, it may never be reaped. */
   readonly hasEnded: boolean
+  /** The processor time of the process, and of the children that it has waited for, in clock ticks. */
+  readonly ownTicks: number
+  readonly childTicks: number
 }
 
 export const listProcesses = (): number[] => readdirSync('/proc').map(Number).filter(Number.isInteger)
@@ -32,6 +35,8 @@ export function processInfo(pid: number): ProcessInfo | undefined {
     parent: Number(fields[1]),
     group: Number(fields[2]),
     session: Number(fields[3]),
+    ownTicks: Number(fields[11]) + Number(fields[12]),
+    childTicks: Number(fields[13]) + Number(fields[14]),
     startTime: fields[19]!,
   }
 }

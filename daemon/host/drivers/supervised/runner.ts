@@ -18,6 +18,7 @@ import { DEFAULT_RUN, expandRun, isSameWorkload, type Workload } from '../worklo
 import { fenceTargetsOf, pausablesOf, SupervisedDataControl } from './data-control.ts'
 import type { LayerParts, SupervisedInit } from './instance.ts'
 import { Instances } from './instances.ts'
+import { Metering } from './metering.ts'
 import { Outcomes } from './outcomes.ts'
 import { Workloads } from './workloads.ts'
 
@@ -37,6 +38,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly dataControl: SupervisedDataControl | undefined
   readonly overlap: Instances
   readonly names: NameSteps | undefined
+  readonly metering: Metering
   private readonly outcomes: Outcomes
   private readonly workloads: Workloads
   private readonly instances: Instances
@@ -67,7 +69,9 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       outcomes: this.outcomes,
       defaults: configured?.run ?? DEFAULT_RUN,
     }
+    this.metering = new Metering(parts, () => this.instances)
     this.instances = new Instances(parts, () => {
+      this.metering.update()
       this.followHealth()
       context.changed()
     })
@@ -233,6 +237,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     return {
       keep: run.keep,
       maxAge: run.maxAge,
+      restartAfter: run.restart === 'never' ? 'never' : run.restartAfter,
       drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable, ...leftByEngine] },
       hooks: serving.run().hooks,
       services: serving.services(),

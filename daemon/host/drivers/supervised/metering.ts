@@ -1,0 +1,79 @@
+import type { settings } from '../../../../protocol/index.ts'
+import { colouredName } from '../process/colours.ts'
+import type { Whereabouts } from '../runtime.ts'
+import type { Instance, LayerParts } from './instance.ts'
+import type { Instances } from './instances.ts'
+
+/** One run of an instance. */
+export interface MeteredRun {
+  /** Changes with each start. */
+  readonly id: string
+  /** The process that fleetd started. For a container, that is the engine's client. */
+  readonly pid: number
+  /** Costs as much as starting a process. Undefined while a container is starting. */
+  locate(): Promise<Whereabouts | undefined>
+}
+
+export interface MeteredApp {
+  readonly stack: string | undefined
+  readonly limits: settings.Resources | undefined
+  /** FLEET_DATA, and then the volumes outside it that the app may write to. */
+  readonly dataPaths: readonly string[]
+  /** How often fleetd has restarted the program after a failure, since the daemon started. */
+  readonly restarts: number
+  readonly runs: readonly MeteredRun[]
+}
+
+/** Says what there is to measure of a layer. */
+export class Metering {
+  private restarts = 0
+  private readonly countedRuns = new WeakMap<Instance, number>()
+
+  constructor(
+    private readonly layer: LayerParts,
+    private readonly instances: () => Instances,
+  ) {}
+
+  /** Call when an instance's state has changed. */
+  update(): void {
+    for (const instance of this.instances().all) {
+      const { lastExit } = instance.program.state()
+      if (lastExit === undefined || lastExit.isFinal || this.countedRuns.get(instance) === lastExit.run) continue
+      this.countedRuns.set(instance, lastExit.run)
+      this.countRestart()
+    }
+  }
+
+  countRestart(): void {
+    this.restarts++
+  }
+
+  /** Undefined if the app is not on this host. */
+  describe = (): MeteredApp | undefined => {
+    const { workloads, init } = this.layer
+    const workload = workloads.current()
+    const runtime = workload && workloads.runtimes.of(workload)
+    if (workload === undefined || runtime === undefined) return undefined
+    const { current, all } = this.instances()
+    // Only a started instance has the variables in its volumes expanded.
+    const volumes = runtime.hostVolumes?.({ ...workload, run: current.run() }) ?? []
+    return {
+      stack: workload.run.stack,
+      limits: workload.run.resources,
+      dataPaths: [init.host.dataDirectory(init.layer), ...volumes],
+      restarts: this.restarts,
+      runs: all.flatMap(instance => this.runOf(instance) ?? []),
+    }
+  }
+
+  private runOf(instance: Instance): MeteredRun | undefined {
+    const { program, colour } = instance
+    const { run, pid } = program.state()
+    const workload = instance.workload()
+    if (pid === undefined || workload === undefined) return undefined
+    const pids = async (): Promise<number[]> => (await program.processes()).map(({ pid }) => pid)
+    const locate = async (): Promise<Whereabouts | undefined> =>
+      this.layer.workloads.runtimes.of(workload)?.locate(colour, pids)
+    return { id: colouredName(colour, `${run}`), pid, locate }
+  }
+}
