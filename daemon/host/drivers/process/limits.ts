@@ -37,7 +37,7 @@ export class LimitGroup {
   }
 
   /** The existing cgroup, if any. It is inside the app's cgroup, unless it is older than that. */
-  private get path(): string | undefined {
+  get path(): string | undefined {
     return [this.parent, this.app.path].flatMap(parent => (parent ? join(parent, this.name) : [])).find(existsSync)
   }
 

@@ -87,6 +87,11 @@ export class Instance implements MonitoredProgram {
     return this.started?.instance.run ?? this.workload()?.run ?? this.layer.defaults
   }
 
+  /** What the program was started with, while it runs. */
+  running(): ProgramInstance | undefined {
+    return this.program.state().state === 'running' ? this.started?.instance : undefined
+  }
+
   /** Whether the program has ended, and is not started again. */
   hasEnded(): boolean {
     return ['completed', 'failed'].includes(this.program.state().state)

@@ -25,6 +25,8 @@ const recordSchema = z.object({
   runtime: z.enum(['process', 'container']),
   /** The job run that this task executes. Absent for a one-off command. */
   run: z.object({ job: settings.jobName, due: fields.counter, id: fields.counter }).optional(),
+  /** The instance that the command runs in. Absent unless it came from `fleetctl exec`. */
+  inside: z.enum(['blue', 'green']).optional(),
   runner: identity,
   boot: z.string(),
 })

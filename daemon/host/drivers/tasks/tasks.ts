@@ -10,6 +10,7 @@ import { environmentWith } from '../../../base/environment.ts'
 import { bootId, identify, writeDurably } from '../../../base/state/index.ts'
 import { pause, timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { LogWriter } from '../logs/log-writer.ts'
+import type { Colour } from '../process/colours.ts'
 import type { OneOff, ProgramInstance } from '../runtime.ts'
 import { TASK_VARIABLE, type TaskSpec } from './spec.ts'
 import { type TerminalSize, withPipes, withTerminal } from './streams.ts'
@@ -47,6 +48,9 @@ export interface TaskSource {
   /** Resolves a release with this host's variables and secrets. `command` replaces the release's own command. */
   instance(image: Digest, command: RunSettings['command']): Promise<ProgramInstance>
   oneOff(runtime: TaskRecord['runtime'], id: string, directory: string, isMain?: boolean): OneOff
+  /** The instance that serves, if its program is running. */
+  running?(): ProgramInstance | undefined
+  exec?(runtime: TaskRecord['runtime'], id: string, colour: Colour): OneOff
 }
 
 export interface Task {
@@ -75,6 +79,7 @@ interface Request {
   readonly instance: () => Promise<ProgramInstance>
   readonly job?: { readonly run: LocalRun; readonly timeoutMs: number }
   readonly terminal?: Terminal | undefined
+  readonly inside?: Colour
 }
 
 const RELEASE_MS = 3_000
@@ -132,13 +137,24 @@ export class Tasks {
   }
 
   /** Runs a one-off command, which ends when the daemon stops. The caller must read the output or stop the command. */
-  async attach(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
-    const instance = async (): Promise<ProgramInstance> => {
-      const { run, env, ...rest } = await this.source.instance(image, undefined)
-      return { ...rest, run: { ...run, command }, env: terminal === undefined ? env : { ...env, TERM: terminal.name } }
-    }
-    const { task, started } = this.begin(newId(), { image, instance, terminal })
-    return { ...task, ...streamsOf(await started) }
+  attach(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
+    return this.beginAttached(command, { image, terminal, instance: () => this.source.instance(image, undefined) })
+  }
+
+  /** Like `attach`, but in the running instance, with the variables and secrets that it was started with. */
+  async exec(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
+    const running = this.source.running!()
+    if (running?.image !== image)
+      throw new FleetError(
+        'conflict',
+        'the app has no running instance on this host; "fleetctl run" runs a command without one',
+      )
+    return this.beginAttached(command, { image, terminal, instance: async () => running, inside: running.colour! })
+  }
+
+  /** The path of the log that a job's runs write to. */
+  jobLog(job: string): string {
+    return jobLogOf(this.directory, job)
   }
 
   /**
@@ -186,13 +202,29 @@ export class Tasks {
   }
 
   private adopt(id: string, record: TaskRecord): void {
-    const { slot, run, runtime } = record
-    const oneOff = this.source.oneOff(runtime, id, join(this.root, id))
+    const { slot, run } = record
+    const oneOff = this.oneOffOf(id, record)
     const stopping = new AbortController()
     stopping.signal.addEventListener('abort', () => void stopRunner(record))
     const result = this.finish(id, record, oneOff, untilGone(record, this.released.signal), stopping.signal)
     const task = this.track({ id, slot, run, result, stop: () => stopping.abort() })
     if (run !== undefined) this.recovered.push({ ...task, run, forget: () => this.discard(id) })
+  }
+
+  private oneOffOf(id: string, { runtime, inside }: Pick<TaskRecord, 'runtime' | 'inside'>, isMain = false): OneOff {
+    return inside === undefined
+      ? this.source.oneOff(runtime, id, join(this.root, id), isMain)
+      : this.source.exec!(runtime, id, inside)
+  }
+
+  private async beginAttached(command: string[], request: Request): Promise<Task & TaskStreams> {
+    const { terminal } = request
+    const instance = async (): Promise<ProgramInstance> => {
+      const { run, env, ...rest } = await request.instance()
+      return { ...rest, run: { ...run, command }, env: terminal === undefined ? env : { ...env, TERM: terminal.name } }
+    }
+    const { task, started } = this.begin(newId(), { ...request, instance })
+    return { ...task, ...streamsOf(await started) }
   }
 
   /** Launches a task, marking it active at once so that its slot cannot be overwritten during the launch. */
@@ -227,7 +259,8 @@ export class Tasks {
     const directory = join(this.root, id)
     await mkdir(directory, { recursive: true, mode: 0o700 })
     const isMain = request.job?.run.job === PRE_DEPLOY && release.run.oneShot !== undefined
-    const oneOff = this.source.oneOff(runtime, id, directory, isMain)
+    const { inside } = request
+    const oneOff = this.oneOffOf(id, { runtime, inside }, isMain)
     let child: ChildProcess | undefined
     try {
       const spec = await this.specOf(id, request, oneOff)
@@ -237,7 +270,7 @@ export class Tasks {
       const runner = await identify(child.pid!)
       if (runner === undefined)
         throw new FleetError('unavailable', 'the task runner exited immediately after it started')
-      const record = { slot, runtime, run: request.job?.run, runner, boot: await bootId() }
+      const record = { slot, runtime, run: request.job?.run, inside, runner, boot: await bootId() }
       await writeDurably(join(directory, RECORD_FILE), JSON.stringify(record))
       child.stdin![request.job === undefined ? 'write' : 'end'](`${JSON.stringify(spec)}\n`)
       return { record, oneOff, child }
@@ -301,7 +334,7 @@ export class Tasks {
   }
 
   private async logOf(job: string): Promise<string> {
-    const path = jobLogOf(this.directory, job)
+    const path = this.jobLog(job)
     await mkdir(dirname(path), { recursive: true, mode: 0o700 })
     return path
   }
