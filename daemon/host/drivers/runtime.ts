@@ -169,6 +169,8 @@ export interface Runtime {
    * one-shot app `isMain`, and takes over the app's data as a supervised program does.
    */
   oneOff(id: string, directory: string, isMain?: boolean): OneOff
+  /** Like `oneOff`, but the command joins the running instance: its container, or its cgroup. */
+  exec(id: string, colour: Colour): OneOff
   /** Called before each start of the supervised program. Returns the cgroup that enforces `run.resources`, if any. */
   limit?(run: RunSettings, colour: Colour): Promise<string | undefined>
   /** Explains why `run.resources` cannot be enforced on this host, or is not enforced for the running process `pid`. */

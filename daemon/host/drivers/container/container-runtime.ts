@@ -14,6 +14,7 @@ import { AppData, accessFor } from './access.ts'
 import { Container, type ContainerInit, writeIfChanged } from './container.ts'
 import { type Engine, removeContainer, stopContainer, wasInterrupted } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
+import { execInContainer } from './exec.ts'
 import { findEngine, probeEngine } from './find-engine.ts'
 import { programArguments, settingFlags } from './flags.ts'
 import { imageChecks } from './healthcheck.ts'
@@ -196,6 +197,10 @@ export class ContainerRuntime implements Runtime {
       exitCause: () => this.exitCauseOf(container).catch(() => undefined),
       remove: () => this.cleanUp(container),
     }
+  }
+
+  exec(id: string, colour: Colour): OneOff {
+    return execInContainer(id, this.main[colour].name, () => this.engineIfAny())
   }
 
   async shell({ slot, image, colour = 'blue' }: ProgramInstance): Promise<CheckShell> {

@@ -110,6 +110,14 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     },
     dataOwner: async instance => (await accountOf(instance))?.uid ?? process.geteuid?.(),
     oneOff,
+    exec: (_id, colour) => ({
+      async invocation(instance) {
+        const { cwd: _cwd, ...context } = await shell(instance)
+        return { ...context, command: argumentsOf(instance.run.command), cgroup: groups[colour].path ?? context.cgroup }
+      },
+      exitCause: async () => undefined,
+      remove: async () => undefined,
+    }),
     shell,
     // If the limits cannot be set, start the program without them. `limitProblem` reports this to the operator.
     limit: ({ resources }, colour) =>

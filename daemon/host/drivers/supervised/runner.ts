@@ -381,6 +381,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
         return instance
       },
       oneOff: (runtime, ...rest) => workloads.runtimes.of({ runtime })!.oneOff(...rest),
+      running: () => this.instances.serving.running(),
+      exec: (runtime, ...rest) => workloads.runtimes.of({ runtime })!.exec(...rest),
     }
   }
 
