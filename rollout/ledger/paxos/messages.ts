@@ -18,6 +18,7 @@ import {
   appNames,
   assignment,
   dataRecord,
+  failedOn,
   holder,
   placed,
   planSummaries,
@@ -153,7 +154,14 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
   z.object({ type: z.literal('soaked'), generation: count.optional(), wave: count.optional(), now: time }),
   z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
-  z.object({ type: z.literal('assign'), app: label, placement: placed.placement, from: assignment, to: assignment }),
+  z.object({
+    type: z.literal('assign'),
+    app: label,
+    placement: placed.placement,
+    from: assignment,
+    to: assignment,
+    failedOn: z.object({ from: failedOn, to: failedOn }).optional(),
+  }),
   z.object({
     type: z.literal('record-data'),
     app: label,

@@ -256,6 +256,8 @@ export interface Budget {
   readonly perZone: number | null
 }
 
+export const MAX_FAILED_ON = 8
+
 /** A host with data of an app. The name is kept for when the host is no longer listed. */
 export interface DataHost {
   readonly node: NodeId
@@ -341,6 +343,8 @@ export interface App extends Progress {
    * them.
    */
   readonly jobsAfter?: number | undefined
+  /** The hosts on which a replica has kept failing since the app last ran steadily, oldest first. */
+  readonly failedOn?: readonly NodeId[] | undefined
   /** Absent until a host has reported data. */
   readonly data?: DataRecord | undefined
   /** Absent until the app's data has first begun to move. */

@@ -23,6 +23,7 @@ import { MAX_LISTED } from '../rules/exclusions.ts'
 import { MAX_READMITTED } from '../rules/readmit.ts'
 import { MAX_ORDERS } from '../rules/replay.ts'
 import { MAX_HISTORY, MAX_OLDER, MAX_TARGETS } from '../single-rollout/value.ts'
+import { MAX_FAILED_ON } from './state.ts'
 import type { LedgerValue, PermitKind } from './value.ts'
 
 // Schemas for ledger values. Like the reducer, they preserve unknown fields written by newer fleetd versions.
@@ -169,6 +170,7 @@ const job = z.looseObject({
   runs: z.array(jobRun).max(MAX_RUNS),
 })
 export const assignment = z.array(node).max(2 * LIMITS.replicas)
+export const failedOn = z.array(node).max(MAX_FAILED_ON)
 export const placed = { placement: placementSchema.loose().nullable(), assignment: assignment.nullable() }
 export const dataRecord = z.looseObject({
   generation: count,
@@ -192,6 +194,7 @@ const app = z
     incoming: assignment.nullable(),
     jobs: z.array(job).max(MAX_JOBS).optional(),
     jobsAfter: count.optional(),
+    failedOn: failedOn.optional(),
     data: dataRecord.optional(),
     lease: z.looseObject({ holder: node.nullable(), count, ms: count, expiredOn: node.optional() }).optional(),
     moves: z

@@ -196,6 +196,8 @@ export type LedgerAction =
       readonly placement: Placement | null
       readonly from: readonly NodeId[]
       readonly to: readonly NodeId[]
+      /** Changes the app's `failedOn` too. Its `from` must also still be current. */
+      readonly failedOn?: { readonly from: readonly NodeId[]; readonly to: readonly NodeId[] } | undefined
     }
   /**
    * Proposed by voters to record where an app's data is. Refused unless `from` is still current, and `completed` is
