@@ -93,11 +93,11 @@ export function placementLine(placement: Placement | null, release: Release): st
 }
 
 /**
- * Whether the app has the wanted placement and a host for each replica. There can be too few hosts after one is written
- * off.
+ * Whether the app has the wanted placement and a host for each replica, and needs no spreading over zones. There can be
+ * too few hosts after one is written off.
  */
-export const isPlacedAs = ({ placement, hosts }: AppView, wanted: Placement | null | undefined): boolean =>
-  isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0)
+export const isPlacedAs = ({ placement, hosts, canSpread }: AppView, wanted: Placement | null | undefined): boolean =>
+  isDeepStrictEqual(placement ?? null, wanted ?? null) && hosts.length >= (wanted?.replicas ?? 0) && !canSpread
 
 /**
  * Returns the placement to send to the daemon. If the daemon runs fleetd 0.2, which does not support placements,

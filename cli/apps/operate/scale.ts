@@ -58,7 +58,8 @@ export async function scale(
       .join('\n'),
   )
   if (signer === undefined) return 0
-  context.hint(`The next deploy resets this change; to keep ${amount}, set placement.replicas in deploy.yaml.`)
+  if (replicas !== app.placement?.replicas)
+    context.hint(`The next deploy resets this change; to keep ${amount}, set placement.replicas in deploy.yaml.`)
   // Cap max-unavailable so that one replica keeps serving at the new host count. Later rollouts reuse this limit.
   const options = optionsOfLastDeploy({ pace: app.pace, hosts }, flags)
   return rollOut(context, signer, {
