@@ -53,6 +53,7 @@ export class Upkeep {
   private readonly chores = new Map<string, Chore>()
   private readonly copies = new Map<Repository, Copies>()
   private readonly seenAt = new Map<string, Millis>()
+  private readonly pausedAt = new Map<string, Millis>()
   private readonly offsite = new Map<Repository, { readonly address: string; readonly tidiedAt: number }>()
   statuses: ReadonlyMap<string, SnapshotStatus> = new Map()
   private cancel: (() => void) | undefined
@@ -117,12 +118,17 @@ export class Upkeep {
       if (set.writers.some(({ control }) => control.heldFor() !== undefined)) this.recover(set)
       const schedule = this.scheduleOf(set)
       if (schedule === undefined) continue
-      for (const { name } of set.apps) statuses.set(name, snapshotStatusOf(schedule, wallClock()))
+      const now = wallClock()
+      // A dump needs the program to run.
+      const isPaused = set.settings?.dump !== undefined && set.lead.workload.run.stopped !== undefined
+      if (isPaused) this.pausedAt.set(set.lead.name, now)
+      const status = snapshotStatusOf({ ...schedule, pausedAt: this.pausedAt.get(set.lead.name) }, now)
+      for (const { name } of set.apps) statuses.set(name, status)
       // A program that is starting may still be creating its data.
       const isSteady = set.writers.every(
         ({ name, driver }) => !context.isUpdating(name) && driver.health().health !== 'unknown',
       )
-      if (isSteady && untilSnapshotMs(schedule, wallClock()) === 0)
+      if (isSteady && !isPaused && untilSnapshotMs(schedule, now) === 0)
         this.perform(`snapshot ${set.lead.name}`, () => this.snapshot(set.lead.name), 0)
       this.copyOffsite(set)
     }

@@ -9,6 +9,7 @@ import {
   type Digest,
   INSTALLED_SYSTEM,
   isReachable,
+  isStop,
   isUndeployment,
   type NodeId,
   type Plan,
@@ -55,8 +56,14 @@ export function releasesOf({ plan: newest, ledger }: Omit<KnownLayer, 'isOwn'>, 
   const plan = app === undefined ? newest : last && plans(last.plan)?.body
   if (plan === undefined) return app?.target == null ? [] : [app.target.image]
   const phase = last?.end?.phase ?? app?.phase
-  const earlier = plan.lineage.filter(({ version }) => !isUndeployment(version)).map(({ image }) => image)
-  const withEarlier = (target: Digest | null) => [target, earlier.findLast(image => image !== target)]
+  const earlier = plan.lineage.filter(({ version }) => !isUndeployment(version) && !isStop(version))
+  // A stopped app needs both the release that `start` runs and the one before that.
+  const isStopped = (target: Digest | null): boolean =>
+    [plan, ...plan.lineage].some(({ image, version }) => image === target && isStop(version))
+  const withEarlier = (target: Digest | null) => [
+    target,
+    ...earlier.flatMap(({ image }) => (image === target ? [] : image)).slice(isStopped(target) ? -2 : -1),
+  ]
   const isUndeployed = isUndeployment(plan.version) && (phase === undefined || phase === 'done')
   if (isUndeployed || app?.stopped === true) return []
   const images =

@@ -1,6 +1,7 @@
 import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../identity/ids.ts'
 import { ENDORSEMENT, type Endorsement, type Manifest } from '../images/manifest.ts'
+import { deployersIn } from '../images/release.ts'
 import type { Deployer } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
 import { open, type Statement } from '../statements/statement.ts'
@@ -42,17 +43,19 @@ export function isDeployerOf(authority: Authority, keys: readonly PublicKey[], m
 
 /**
  * Returns the grants that limit a release, which are those of the deployer that signed it for this layer and group.
- * Returns undefined if a publisher signed it.
+ * Returns undefined if a publisher signed it, unless the publisher only stopped a deployer's release or gave it new
+ * secrets.
  */
 export function grantsOfSigner(
   authority: Authority,
-  endorsement: Uint8Array | undefined,
+  image: Pick<RunCandidate, 'manifest' | 'endorsement'> | undefined,
   use: Use,
 ): Deployer[] | undefined {
-  if (endorsement === undefined) return []
-  const signed = open(ENDORSEMENT, authority.fleet, endorsement)
-  if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
-  return signed.signers.flatMap(key => lastGrants(authority, key, use))
+  if (image?.endorsement === undefined) return []
+  const signed = open(ENDORSEMENT, authority.fleet, image.endorsement)
+  const isByDeployer = !isPublisher(authority, signed) && wasEverDeployer(authority, signed.signers)
+  const keys = isByDeployer ? signed.signers : deployersIn(image.manifest.release)
+  return keys?.flatMap(key => lastGrants(authority, key, use))
 }
 
 export const wasEverDeployer = ({ chain }: Authority, keys: readonly PublicKey[]): boolean =>

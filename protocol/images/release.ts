@@ -3,8 +3,10 @@ import { check, issueText } from '../codec/schema.ts'
 import { FleetError } from '../errors.ts'
 import type { Digest } from '../identity/ids.ts'
 import { LIMITS } from '../limits.ts'
+import { derivedFields } from '../settings/derived.ts'
 import { type RunSettings, runSchema, secretFields } from '../settings/index.ts'
 import { digest, label, recordOf } from '../statements/fields.ts'
+import type { Plan } from '../statements/rollout.ts'
 import { secretName } from '../statements/secret.ts'
 
 /** The part of a manifest that makes an image a release: where it runs, and how. */
@@ -37,15 +39,35 @@ export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } 
 export const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
+/** For a release that `fleetctl stop` has made, returns the one that it stands for. It parses no other setting. */
+export const stoppedIn = (image: { readonly release?: Release | undefined } | undefined): RunSettings['stopped'] =>
+  derivedFields.stopped.safeParse(image?.release?.run.stopped).data
+
+/** For a release that a publisher has made out of a deployer's, returns the keys of that deployer. */
+export const deployersIn = (release: Release | undefined): RunSettings['deployers'] =>
+  derivedFields.deployers.safeParse(release?.run.deployers).data
+
+/** No version has a space, so no other image's label can end like this. */
+const STOP_SUFFIX = ' (stopped)'
+
+/** Whether a plan's version label is that of a release that `fleetctl stop` has made. */
+export const isStop = (version: string | null): boolean => version?.endsWith(STOP_SUFFIX) === true
+
+/** Whether a plan stops an app, starts it or gives it new secrets. Its image has the program of the one before. */
+export const keepsProgram = ({ purpose, image, previous }: Pick<Plan, 'purpose' | 'image' | 'previous'>): boolean =>
+  purpose === 'restart' && image !== previous
+
 /**
- * Returns an image's version label for a plan. The ledger recognizes an undeploy by this label, so a suffix is added if
- * an ordinary image happens to have one of the UNDEPLOY_VERSIONS.
+ * Returns an image's version label for a plan. The ledger recognizes a stop or an undeploy by this label, so a suffix is
+ * added if an ordinary image happens to have one of the UNDEPLOY_VERSIONS.
  */
 export function planVersionOf(image: {
   readonly name: string
   readonly version: string
   readonly release?: Release | undefined
 }): string {
+  const stopped = stoppedIn(image)
+  if (stopped !== undefined) return `${image.name}:${stopped.version}${STOP_SUFFIX}`
   const label = `${image.name}:${image.version}`
   return isUndeployment(label) && image.release?.undeploy === undefined ? `${label} (image)` : label
 }

@@ -1,5 +1,6 @@
 // Settings for programs that are meant to end.
 import * as z from 'zod'
+import { derivedFields } from './derived.ts'
 import { duration } from './durations.ts'
 
 const ONE_SHOT_TIMEOUT_MS = 60 * 60_000
@@ -15,6 +16,7 @@ export const completionFields = {
     })
     .transform(given => (given === true ? { timeout: ONE_SHOT_TIMEOUT_MS } : given || undefined))
     .optional(),
+  ...derivedFields,
 }
 
 /** Whether a deploy runs a command before any host changes. `run` may be parsed, or as a release has it. */

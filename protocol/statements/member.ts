@@ -197,8 +197,11 @@ export const layerStatusSchema = z.object({
   data: layerDataSchema.optional(),
   /** Set if the app's settings, or those of one that shares a volume with it, ask for snapshots. */
   snapshots: snapshotStatusSchema.optional().catch(undefined),
-  /** Nothing runs, and nothing should: the program has exited with 0, or the app only runs a command in each deploy. */
-  completed: z.enum(['program', 'one-shot']).optional().catch(undefined),
+  /**
+   * Nothing runs, and nothing should: the program has exited with 0, the app only runs a command in each deploy, or
+   * an operator has stopped it.
+   */
+  completed: z.enum(['program', 'one-shot', 'stopped']).optional().catch(undefined),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
 

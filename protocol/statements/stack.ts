@@ -12,6 +12,9 @@ const positions = z.array(counter.max(LIMITS.apps)).max(LIMITS.apps)
 export const dependenciesSchema = z.object({ healthy: positions, started: positions })
 export type Dependencies = z.infer<typeof dependenciesSchema>
 
+const apps = z.array(label).max(LIMITS.apps)
+export const dependsOnSchema = z.object({ healthy: apps, started: apps })
+
 /**
  * Makes a plan part of a stack deploy: plans with consecutive generations that start together, wait for each other, and
  * go back if one of them fails.
@@ -22,6 +25,8 @@ export const stackPartSchema = z.object({
   first: counter,
   plans: z.number().int().min(1).max(LIMITS.apps),
   after: dependenciesSchema,
+  /** All apps that this one depends on, also those that the deploy leaves alone. It orders a later stop or start. */
+  dependsOn: dependsOnSchema.optional(),
   /** The app keeps its new release if another fails, because it may have changed its data. */
   keep: z.literal(true).optional(),
 })

@@ -18,6 +18,8 @@ export interface Schedule {
   readonly failures: { readonly count: number; readonly at: Millis } | undefined
   /** Since when the app has had data on this host and no snapshot of it, as far as this daemon has seen. */
   readonly since: Millis
+  /** The last time at which the app was stopped, if that keeps it from taking snapshots. */
+  readonly pausedAt?: Millis | undefined
   /** How long the last snapshot took. */
   readonly tookMs: number
   readonly wantedCopies: number
@@ -47,10 +49,11 @@ export function snapshotStatusOf(schedule: Schedule, now: Millis): SnapshotStatu
 }
 
 function problemOf(schedule: Schedule, now: Millis): SnapshotStatus['problem'] {
-  const { everyMs, snapshots, failures, since, tookMs, wantedCopies, hasOffsite } = schedule
+  const { everyMs, snapshots, failures, since, pausedAt, tookMs, wantedCopies, hasOffsite } = schedule
   const graceMs = Math.max(GRACE_MS.least, Math.min(everyMs / 2, GRACE_MS.most), 2 * tookMs)
   const newest = snapshots.at(-1)
-  const lateMs = newest === undefined ? now - since : now - newest.at - everyMs
+  const dueAt = newest === undefined ? since : newest.at + everyMs
+  const lateMs = now - Math.max(dueAt, pausedAt ?? dueAt)
   if (lateMs > (failures === undefined ? graceMs : 0)) return 'overdue'
   /** Whether the oldest snapshot that should have replaced the last good one has had its time to spread. */
   const isBehind = (isGood: (snapshot: SnapshotSpread) => boolean): boolean => {

@@ -1,4 +1,12 @@
-import { type Digest, type Millis, type NodeId, type Plan, type Statement, shortNameOf } from '../../protocol/index.ts'
+import {
+  type Digest,
+  keepsProgram,
+  type Millis,
+  type NodeId,
+  type Plan,
+  type Statement,
+  shortNameOf,
+} from '../../protocol/index.ts'
 import { isPausedByStall } from '../ledger/apps/stall.ts'
 import { describePhase, isWrittenOff, settled } from '../ledger/index.ts'
 import { WRITTEN_OFF } from '../ledger/rules/readmit.ts'
@@ -230,7 +238,7 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   const to = isBack ? { image, version: shortNameOf(image) } : nextOnUpgradePath(body, positionOf(situation, body))
   const blocked =
     otherLayerGate(situation) ??
-    (isBack || body.purpose === 'rollback' ? undefined : deployWindowGate(situation, body)) ??
+    (isBack || body.purpose === 'rollback' || keepsProgram(body) ? undefined : deployWindowGate(situation, body)) ??
     consentGate(situation, plan)
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }

@@ -48,6 +48,7 @@ export const deployFileSchema = z
     run: settings.runSchema
       .omit({ envTemplates: true, usesFleetPort: true, order: true, stack: true, preDeploy: true, jobs: true })
       .omit({ secretVariables: true, secretReferences: true, moreSecrets: true, data: true })
+      .omit({ stopped: true, deployers: true })
       .extend({ files: settings.writtenFiles, secrets: settings.secretNames.default([]) })
       .prefault({}),
     placement: placementSection.optional(),

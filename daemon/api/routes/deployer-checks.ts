@@ -17,6 +17,7 @@ import {
   POLICY,
   type Policy,
   planGrants,
+  planVersionOf,
   type Release,
 } from '../../../protocol/index.ts'
 
@@ -104,11 +105,11 @@ export async function assertDeployerMayRun(
     if (isByDeployer) assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
     assertNameIsFree(policy, layer, manifest)
     if (!isByDeployer) return
-    const grants = grantsOfSigner(trust.demand(), endorsement, { layer, group })
+    const grants = grantsOfSigner(trust.demand(), { manifest, endorsement }, { layer, group })
     if (manifest.release !== undefined && grants !== undefined)
       await checkServicesAndStack(manifest.release, group, grants, services, signal)
     await assertMayDeployStack(plan.body, manifest.release, planGrants(trust.demand().policy, plan), services, signal)
-    const actual = `${manifest.name}:${manifest.version}`
+    const actual = planVersionOf(manifest)
     if (version !== actual)
       throw new FleetError(
         'refused',

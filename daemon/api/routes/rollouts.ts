@@ -6,6 +6,7 @@ import {
   planVersionOf,
   type RolloutStatusView,
   settings,
+  stoppedIn,
   toFleetError,
 } from '../../../protocol/index.ts'
 import { appState, isOver } from '../../../rollout/index.ts'
@@ -69,7 +70,11 @@ export function rolloutHandlers(deps: ServerDeps) {
       const { reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer
-        ? { selects: await selectorOf(release), ...requirementsOf(stored.manifest.kind, release) }
+        ? {
+            selects: await selectorOf(release),
+
+            ...requirementsOf(stored.manifest.kind, release),
+          }
         : undefined
       const { roster, followsIrreversible, ...draft } = await rollouts.draft(
         group,
@@ -77,6 +82,7 @@ export function rolloutHandlers(deps: ServerDeps) {
           ...scope,
           image: stored.digest,
           release: selection,
+          isStop: stoppedIn(stored.manifest) !== undefined,
           ...(release?.undeploy === undefined ? {} : { placement: null }),
         },
         signal,

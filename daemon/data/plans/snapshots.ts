@@ -25,6 +25,8 @@ const migratedBy =
     app === layer ||
     (typeof release?.run.stack === 'string' && settings.nameInStack(app, release.run.stack) !== undefined)
 
+const appIn = ({ apps }: DataSet, app: string): DataSet['lead'] | undefined => apps.find(({ name }) => name === app)
+
 /** Each of these can be repeated. If one throws, the rollout must not go on. */
 export class PlanSnapshots {
   private readonly requests: PlanRequests
@@ -55,6 +57,8 @@ export class PlanSnapshots {
     const { layer, image, restores = [] } = plan.body
     const [set, release] = [sets.find(layer), context.host.manifestOf(image)?.release]
     if (set === undefined || (set.settings ?? release?.run.data) === undefined || release?.undeploy === 'purge') return
+    // A stop or a start changes no release, and must not wait for a snapshot.
+    if (plan.body.purpose === 'restart' && (release?.run.stopped || appIn(set, layer)?.workload.run.stopped)) return
     // A restore saves the present data by itself.
     if (!restores.some(({ node, app }) => node === context.network.self && set.apps.some(({ name }) => name === app)))
       await this.take(plan.body, set)
@@ -115,7 +119,8 @@ export class PlanSnapshots {
             ? !(await set.lead.driver.data?.loss())
             : set.lead.control.shell() !== undefined
         if (this.isDone(plan, set) || !isPossible) return
-        const from = set.apps.find(({ name }) => name === layer)?.image ?? previous
+        const own = appIn(set, layer)
+        const from = own?.workload.run.stopped?.image ?? own?.image ?? previous
         const take = (signal: AbortSignal): Promise<unknown> =>
           snapshots.take(
             set,

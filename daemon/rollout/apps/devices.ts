@@ -3,6 +3,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Digest,
   isReachable,
+  isStop,
   isUndeployment,
   type Millis,
   type NodeId,
@@ -30,7 +31,7 @@ export function releasesBehind(app: AppState, plans: PlanLookup, current: Digest
     return phase !== 'reversing' && phase !== 'rolled-back'
   })
   const images = [...standing.flatMap(({ plan }) => plans(plan)?.body.lineage ?? []), ...standing]
-    .filter(({ version }) => !isUndeployment(version))
+    .filter(({ version }) => !isUndeployment(version) && !isStop(version))
     .map(({ image }) => image)
   const newestFirst = [...new Set(images.toReversed())]
   if (current === null) return newestFirst.length

@@ -112,7 +112,7 @@ export function createIsolation({ trust: { authority }, labels }: NodeContext, i
 
   function signerOf(layer: string, image: Digest): Delegate | undefined {
     const current = authority()
-    const grants = current && grantsOfSigner(current, images.get(image)?.endorsement, placeOf(layer))
+    const grants = current && grantsOfSigner(current, images.get(image), placeOf(layer))
     return grants && delegateOf(grants, placeOf(layer))
   }
 

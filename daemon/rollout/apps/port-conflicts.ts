@@ -24,9 +24,9 @@ export async function portConflict(
   const variables = await host.variables()
   const expanded = ({ runtime, run }: PortUser): PortUser => ({ runtime, run: expandRun(run, variables) })
   for (const each of layers) {
-    const { layer, digest, health } = each.status()
+    const { layer, digest, health, completed } = each.status()
     // Skip unhealthy apps. If two apps already claim one port, the failing one must not block deploys of the other.
-    if (digest === null || health !== 'passing') continue
+    if (digest === null || health !== 'passing' || completed === 'stopped') continue
     const other = workloadOf(configured[layer], host.manifestOf(digest))
     const port = other && sharedPort(expanded(candidate), expanded(other), isLocalAddress)
     if (port !== undefined)

@@ -133,14 +133,15 @@ export function createPreflight(
     const hasLayer = layer !== undefined
     try {
       const { release } = question
-      const isUndeploy = release?.undeploy !== undefined
+      // Nothing may keep an app from being stopped or undeployed, since neither starts a program.
+      const runsNothing = (release?.undeploy ?? release?.run.stopped) !== undefined
       const notes =
         configured !== undefined
           ? verifyConfigured(configured, question)
-          : release === undefined || isUndeploy
+          : release === undefined || runsNothing
             ? []
             : await verifyRelease(question, release, signal)
-      const dataLoss = isUndeploy ? undefined : (await layer?.dataLoss())?.slice(0, LIMITS.reason)
+      const dataLoss = runsNothing ? undefined : (await layer?.dataLoss())?.slice(0, LIMITS.reason)
       return { problem: null, hasLayer, notes, ...(dataLoss && { dataLoss }) }
     } catch (error) {
       return { problem: toFleetError(error).message.slice(0, LIMITS.reason), hasLayer, notes: [] }
@@ -151,6 +152,7 @@ export function createPreflight(
 function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, restart }: Preflight): string[] {
   const has = `layer ${layer} in the host's configuration has the ${driver} driver`
   const isSupervised = driver === 'process' || driver === 'container'
+  if (release?.run.stopped !== undefined) refuse(`${has}, which overrides the release, so it cannot be stopped`)
   if (restart) return isSupervised || driver === 'service' ? [] : refuse(`${has}, which does not support restarts`)
   if (release === undefined) return []
   if (release.undeploy !== undefined)

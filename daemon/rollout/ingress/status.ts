@@ -43,7 +43,8 @@ async function domainsOf(
   if (own.length === 0) return []
   const hosts = sources.members.filter(
     host =>
-      isReachable(host) && host.layers.some(({ layer, health }) => layer === ingress?.app && health === 'passing'),
+      isReachable(host) &&
+      host.layers.some(({ layer, health, completed }) => layer === ingress?.app && health === 'passing' && !completed),
   )
   const asked = own.map(({ name, service }) => ({ name, service }))
   const ask = async ({ id, name }: MemberSnapshot): Promise<Answer[]> =>

@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
+import { isStop, LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
 import {
   AGENT,
+  appState,
   isLocalLedger,
   isLocalToken,
   type LedgerAction,
@@ -70,8 +71,13 @@ export function createLayerLedger(
       if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
       // If this layer serves no traffic, do not count unavailable members against the budget. Updating the layer causes
       // no further outage, and this host may be replacing one of those members.
-      const servesNobody = failing || (mode === 'shared' && driver.current().digest === undefined)
-      const unavailable = servesNobody ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
+      const isIdle = driver.current().digest === undefined || driver.settings().completed === 'stopped'
+      const servesNobody = failing || (mode === 'shared' && isIdle)
+      // A stop is meant to leave no host serving.
+      const isStopping =
+        shared.value !== undefined && isStop(appState(shared.value, layer).history.at(-1)?.version ?? null)
+      const unavailable =
+        servesNobody || isStopping ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }
       const grant: LedgerAction = {
         type: 'grant',

@@ -51,7 +51,10 @@ export function createHostAvailability(
   return {
     layer(name) {
       const layer = layers.find(each => each.name === name)
-      return layer && { health: layer.health().health, state: layer.status().state }
+      if (layer === undefined) return undefined
+      const { state, completed } = layer.status()
+      // A service that the host's configuration ties to a stopped app must get no traffic.
+      return { health: completed === 'stopped' ? 'unknown' : layer.health().health, state }
     },
     isOutOfService: () =>
       isDrained() || isWithdrawn || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
@@ -60,6 +63,7 @@ export function createHostAvailability(
       const replacing = layers.find(isReplacing)
       if (replacing !== undefined) return `layer ${replacing.name} is being replaced`
       const own = layers.find(layer => layer.name === name)
+      if (own?.status().completed === 'stopped') return `${name} is stopped`
       return own?.status().digest === null ? `nothing is installed in layer ${name} yet` : null
     },
   }

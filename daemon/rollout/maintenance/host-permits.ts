@@ -8,6 +8,8 @@ import type { LayerView } from '../layer/layer.ts'
 import { type CountedLayer, listedLayers } from '../layer/layer-limit.ts'
 import { awaitMemberList, NO_MEMBER_LIST } from '../member-list.ts'
 
+type HostLayer = CountedLayer & Pick<LayerView, 'status'>
+
 /** The purpose of a whole-host permit: a reboot or a drain. `renew` replaces the lost permit of an ongoing drain. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
 
@@ -32,11 +34,13 @@ export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>
 ): One | undefined => layers.find(layer => layer.status().digest !== null && layer.health().health !== 'passing')
 
 /**
- * Lists the apps that go down with the host. The fleetd layer is left out: it serves no traffic, so its budget does not
- * apply.
+ * Lists the apps that go down with the host. The fleetd layer and stopped apps are left out: they serve no traffic, so
+ * their budgets do not apply.
  */
-export const appsOn = (layers: readonly CountedLayer[]): string[] =>
-  listedLayers(layers.filter(({ name }) => name !== AGENT_LAYER)).map(({ name }) => name)
+export const appsOn = (layers: readonly HostLayer[]): string[] =>
+  listedLayers(layers.filter(layer => layer.name !== AGENT_LAYER && layer.status().completed !== 'stopped')).map(
+    ({ name }) => name,
+  )
 
 export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitPurpose): Permit | undefined =>
   value.permits.find(
@@ -49,7 +53,7 @@ export function createHostPermits(
   context: NodeContext,
   { name, zone }: { readonly name: string; readonly zone: string },
   groups: GroupLedgers,
-  layers: readonly CountedLayer[],
+  layers: readonly HostLayer[],
 ): HostPermits {
   const { directory, audit, log } = context
   const node = context.network.self

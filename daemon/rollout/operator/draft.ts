@@ -19,6 +19,7 @@ import {
   capabilitiesOfLedger,
   failingLayers,
   isDenied,
+  isStopped,
   isWrittenOff,
   type LedgerValue,
   type PlanLookup,
@@ -55,6 +56,8 @@ export interface DraftScope {
   readonly moveData?: 'none' | 'pinned' | 'all' | undefined
   /** Set when deploying a release, in which case the layer is created on selected hosts that lack it. */
   readonly release?: ReleaseNeeds | undefined
+  /** Whether the image is one that `fleetctl stop` has made. */
+  readonly isStop?: boolean
   /** The generation of the layer's rollout that is to be aborted when the plan starts. */
   readonly supersedes?: number | undefined
 }
@@ -74,7 +77,7 @@ const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges' | 'restorab
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export async function draftOf(
   { value: ledger, plans }: EffectiveLedger,
-  { layer, coordination, image, release }: DraftScope,
+  { layer, coordination, image, release, isStop }: DraftScope,
   members: readonly Member[],
   selected: ReadonlySet<NodeId>,
   placed: PlacementDraft,
@@ -97,8 +100,10 @@ export async function draftOf(
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isWrittenOff(app, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
+  // An app can be stopped and started while all its hosts are down. The first that returns, or takes over, does it.
+  const takesFailed = takesAway && coordination !== 'local' && (isStop === true || isStopped(app))
   const isEligible = (member: Member): boolean =>
-    isReachable(member) || (takesAway && (member.status === 'away' || member.status === 'overdue'))
+    isReachable(member) || takesFailed || (takesAway && (member.status === 'away' || member.status === 'overdue'))
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0

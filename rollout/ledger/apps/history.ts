@@ -1,5 +1,5 @@
-import { isUndeployment } from '../../../protocol/index.ts'
-import { countSettled, isOver } from '../rules/stages.ts'
+import { isStop, isUndeployment } from '../../../protocol/index.ts'
+import { activePhase, countSettled, isForward, isOver } from '../rules/stages.ts'
 import type { App, HistoryEntry } from '../state/state.ts'
 import { NO_ROLLOUT } from './app.ts'
 
@@ -36,6 +36,13 @@ export function trimmed(history: readonly HistoryEntry[], length: number = MAX_A
   const kept = done.filter(past => done.findLast(({ image }) => image === past.image) === past).slice(-length / 2)
   const dropped = history.filter(past => !kept.includes(past)).slice(0, Math.max(0, history.length - length))
   return history.filter(past => !dropped.includes(past))
+}
+
+/** Whether an operator has stopped the app, and no rollout is starting it again. */
+export function isStopped(app: App): boolean {
+  const { target, history } = app
+  if (isForward(activePhase(app)) && !isStop(history.at(-1)!.version)) return false
+  return history.some(({ image, version }) => image === target?.image && isStop(version))
 }
 
 /** Whether the app was undeployed, or has no release because its first rollout failed. */

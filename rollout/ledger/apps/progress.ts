@@ -1,4 +1,12 @@
-import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
+import {
+  isUndeployment,
+  keepsProgram,
+  LIMITS,
+  type Millis,
+  millis,
+  type NodeId,
+  type Plan,
+} from '../../../protocol/index.ts'
 import { skippable } from '../rules/departures.ts'
 import { deny, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
@@ -124,10 +132,10 @@ function fail(
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(rosterIdOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
   // Keep the image off the deny list if the plan only moves the app to other hosts: the same image still serves on the
-  // old hosts.
-  const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
+  // old hosts. Nor is the release to blame if it fails to start again, or fails with new secrets.
+  const isProven = (plan.image === plan.previous && plan.placement !== undefined) || keepsProgram(plan)
   const denied =
-    onlyMoves || inconclusive || isWrittenOff(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
+    isProven || inconclusive || isWrittenOff(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
   return giveUp(denied, plan, {
     code: 'host-failed',
     node: host.node,

@@ -1,4 +1,12 @@
-import { encode, INSTALLED_SYSTEM, isPinned, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import {
+  encode,
+  INSTALLED_SYSTEM,
+  isPinned,
+  keepsProgram,
+  LIMITS,
+  type Millis,
+  type Plan,
+} from '../../../protocol/index.ts'
 import { isDenied, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import { isOver, phaseOf } from '../rules/stages.ts'
@@ -58,7 +66,8 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     writtenOff: none,
     terms: termsOf(plan),
     before: app.target,
-    budget: budgetAfter(body),
+    // All hosts stop and start at once, which must not cost the app the limit that it was deployed with.
+    budget: keepsProgram(body) ? app.budget : budgetAfter(body),
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }

@@ -122,7 +122,8 @@ export class Instances implements OverlapSteps {
   async isPossible(image: Digest): Promise<boolean> {
     const { workloads, context, init, data } = this.layer
     if (!settings.startsFirst(workloads.desired(image).run.order, data.report())) return false
-    const { networkMode, usesFleetPort } = workloads.desired(image).run
+    const { networkMode, usesFleetPort, stopped } = workloads.desired(image).run
+    if (stopped !== undefined) return false
     // On the host's interfaces, both containers would listen on the same ports.
     if (this.current.hasEnded() || (networkMode === 'host' && usesFleetPort !== true)) return false
     // The old instance serves nobody, and its fault would count against the new one.

@@ -24,6 +24,7 @@ const entrySchema = z.object({
 type Entry = z.infer<typeof entrySchema>
 
 export const COMPLETED: Outcome = { state: 'completed', reason: 'the program has completed' }
+export const STOPPED: Outcome = { state: 'completed', reason: 'the app is stopped' }
 
 /** Remembers the releases whose programs have ended and stay stopped, through restarts of the daemon and of the host. */
 export class Outcomes {
