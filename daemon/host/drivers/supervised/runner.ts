@@ -247,7 +247,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       changed: comparable && !isSameWorkload(workload, this.configured),
       outdated: current.outdated,
       undeployed,
-      completed: run.oneShot !== undefined ? 'one-shot' : hasCompleted ? 'program' : undefined,
+      completed: run.stopped ? 'stopped' : run.oneShot ? 'one-shot' : hasCompleted ? 'program' : undefined,
     }
   }
 
@@ -281,8 +281,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     if (workload === undefined) return []
     const { state, pid, lastExit } = this.instances.current.program.state()
     const warnings = await this.workloads.runtimes.warnings(workload, state === 'running' ? pid : undefined)
-    const { services, ports, oneShot } = workload.run
-    if (state === 'completed' && oneShot === undefined && ports.length + Object.keys(services).length > 0)
+    const { services, ports, oneShot, stopped } = workload.run
+    if (state === 'completed' && !oneShot && !stopped && ports.length + Object.keys(services).length > 0)
       warnings.push(`the program has completed, so nothing serves its ports; run "fleetctl restart ${this.init.layer}"`)
     if (lastExit?.cause !== 'out-of-memory' || state !== 'running') return warnings
     const ago = span((this.init.now?.() ?? performance.now()) - lastExit.at)
