@@ -12,7 +12,7 @@ import {
 } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import type { Holders, Images } from '../../images/index.ts'
-import type { Ledger } from '../../ledger/index.ts'
+import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
 import type { HostConfig } from '../host-config.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
@@ -21,13 +21,14 @@ import type { Evacuation } from '../placement/evacuation.ts'
 import type { Consents } from './consents.ts'
 import { createDataGate } from './data-gate.ts'
 import type { LayerDirectories } from './directories.ts'
-import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
+import { createLayerEvidence, type EvidenceSources, type LayerEvidence } from './evidence.ts'
 import { createLayerImages } from './images.ts'
 import type { LayerInit } from './init.ts'
 import { type IntentStore, openIntentStore } from './intent-store.ts'
 import { createLayer, type Layer } from './layer.ts'
 import type { LayerSet } from './layer-set.ts'
 import { createLayerMembers } from './members.ts'
+import { withRestarts } from './restarts.ts'
 import { createSuccession } from './successor.ts'
 
 export interface StopRequest {
@@ -91,6 +92,11 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     for (const layer of layers.all) layer.taintsChanged()
   })
   const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
+  const isHostDrained = (): boolean => init.downtime.isQuiet() || node.directory.find(network.self)?.drained != null
+  const knownLedger = (): EffectiveLedger | undefined => {
+    const value = ledger.known(node.labels().group)
+    return value && { value, plans: ledger.plans.get }
+  }
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
@@ -115,7 +121,15 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       restart: () => requestStop({ leave: false, restart: true }),
       succession: createSuccession(node, { hostName: config.name, launched, layer: name, members, images }),
     })
-    const driver = init.downtime.add(name, bare)
+    const driver = withRestarts(init.downtime.add(name, bare), {
+      layer: name,
+      ledger: knownLedger,
+      state: () => layer.status().state,
+      isHostDrained,
+      collect: (...details) => evidence.collect(...details),
+      note: audit.note,
+      log,
+    })
     const intents = await openIntentStore(node, name, directories.pathOf(name), driver, consents)
     await driver.start()
     const entry: MonitoredLayer = {
@@ -124,6 +138,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       labelOf: () => layer.status().version,
       tainted: () => layer.taintsChanged(),
     }
+    const evidence: LayerEvidence = createLayerEvidence(shared, entry, images.labelOf)
     const layer: Layer = createLayer({
       layer: name,
       ...kindOf(layerConfig, driver, intents),
@@ -133,7 +148,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       ledger: ledger.host.of(name),
       images,
       members,
-      evidence: createLayerEvidence(shared, entry, images.labelOf),
+      evidence,
       dataGate: createDataGate(node, name, driver, init.programHost),
       appData: layerConfig === undefined ? init.appData : undefined,
       leases: layerConfig === undefined ? init.leases : undefined,
