@@ -16,6 +16,8 @@ export interface ListedMember {
   readonly memory?: number | undefined
   readonly health: Health
   readonly layers: readonly LayerStatus[]
+  /** The kinds of taint on the member's slots. */
+  readonly taint?: readonly string[] | undefined
   readonly drained: string | null
   readonly replaces: { readonly node: NodeId } | null
 }

@@ -88,8 +88,10 @@ function report({ directory, log, audit }: NodeContext, group: string, action: D
       return log.info({ group, generation, nodes: nodes.slice(0, MAX_NAMED).map(nameOf) }, text)
     }
     case 'assign': {
-      const { app, from, to } = action
-      const text = `${app} is now assigned to ${namesOf(to)}, instead of ${namesOf(from)}`
+      const { app, from, to, failedOn } = action
+      if (from.join() === to.join()) return log.info({ group, app }, `${app} runs steadily again`)
+      const cause = failedOn === undefined ? '' : `, because it has kept failing on ${namesOf(failedOn.to)}`
+      const text = `${app} is now assigned to ${namesOf(to)}, instead of ${namesOf(from)}${cause}`
       return log.info({ group, app, event: 'reassigned' }, text)
     }
     case 'lease': {

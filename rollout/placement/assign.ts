@@ -15,6 +15,8 @@ export interface ReplicaHost {
   readonly replica: 'serving' | 'present' | 'none'
   /** Set if the host has data of the app: 0 for the oldest data, 1 for the next, and so on. */
   readonly dataRank?: number | undefined
+  /** Set if a replica has kept failing on the host: 0 for the first such host, 1 for the next, and so on. */
+  readonly failureRank?: number | undefined
   /** How many of the apps that share a volume with this one run on the host. */
   readonly partners?: number
   /** The number of other apps on the host. */
@@ -38,6 +40,8 @@ const LAST = Number.MAX_SAFE_INTEGER
 export const hasRoom = ({ lacksMemory, lacksPort, atLayerLimit }: ReplicaHost): boolean =>
   !lacksMemory && !lacksPort && !atLayerLimit
 
+export const keptFailing = ({ failureRank }: ReplicaHost): boolean => failureRank !== undefined
+
 const mayStay = (host: ReplicaHost, pinned: boolean): boolean =>
   host.matches && (pinned || (hasRoom(host) && (host.state === 'up' || host.state === 'down')))
 
@@ -50,7 +54,8 @@ export const isSettled = ({ replicas, pinned }: Wanted, assigned: readonly Repli
  * and prefers hosts with few apps. A replica that must move stays on its old host until another host can take it and
  * the other replicas are serving. A `pinned` replica has local data, so it stays as long as its host matches the
  * placement, and hosts with older data come first. A host that lacks memory or a port, or is at the layer limit,
- * gets no new replica, and its existing replica is moved.
+ * gets no new replica, and its existing replica is moved. A host on which a replica has kept failing comes last, but
+ * keeps that replica until the others serve, because it may recover first.
  */
 export function assignReplicas(
   { replicas, pinned }: Wanted,
@@ -85,7 +90,9 @@ export function assignReplicas(
     ? []
     : chosen.filter(({ state, replica }) => (state === 'up' || state === 'down') && replica !== 'serving')
   const outgoing = assigned
-    .filter(host => !isChosen.has(host) && host.replica === 'serving' && host.state !== 'lost')
+    .filter(host => !isChosen.has(host) && host.state !== 'lost')
+    .filter(host => host.replica === 'serving' || (keptFailing(host) && mayStay(host, pinned)))
+    .sort((a, b) => (a.failureRank ?? -1) - (b.failureRank ?? -1))
     .slice(0, starting.length)
   const ids = (some: readonly ReplicaHost[]): NodeId[] => some.map(({ node }) => node).sort()
   return { assignment: ids(chosen), outgoing: ids(outgoing) }
@@ -107,6 +114,7 @@ const comparing =
   (perZone: ReadonlyMap<string, number>, pinned: boolean) =>
   (a: ReplicaHost, b: ReplicaHost): number =>
     (pinned ? byData(a, b) : 0) ||
+    Number(keptFailing(a)) - Number(keptFailing(b)) ||
     REPLICA_RANK[a.replica] - REPLICA_RANK[b.replica] ||
     (b.partners ?? 0) - (a.partners ?? 0) ||
     Number(hasRoom(b)) - Number(hasRoom(a)) ||

@@ -24,7 +24,7 @@ import {
   reasonToAwaitData,
 } from './data.ts'
 import { isArriving, isPlaced, matchesPlacement } from './match.ts'
-import type { RequirementsView } from './requirements.ts'
+import { neededByReplica, type RequirementsView } from './requirements.ts'
 
 export interface MembersView extends Pick<RequirementsView, 'value' | 'labelsOf'> {
   readonly members: readonly ListedMember[]
@@ -74,6 +74,11 @@ export function dataOf(view: MembersView, app: App): DataRecord {
   const reports = presentIn(view).flatMap(member => reportOf(member, app.layer))
   return dataRecordOf(app, view.plans ?? (() => undefined), reports, placedHosts(view, app))
 }
+
+/** Whether a replica that starts afresh on another host could leave data behind. Hidden files may be only caches. */
+export const holdsData = (view: MembersView & RequirementsView, app: App): boolean =>
+  dataOf(view, app).hosts.some(({ hidden }) => !hidden) ||
+  neededByReplica(view, app).some(({ writesToHost }) => writesToHost)
 
 const describeHolders = (holders: readonly DataHost[], hosts: PlacedHosts): string =>
   holders

@@ -8,6 +8,7 @@ import {
   type NodeId,
   type Placement,
 } from '../../protocol/index.ts'
+import { isStopped } from '../ledger/apps/history.ts'
 import { isWrittenOff } from '../ledger/rules/exclusions.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import { coversHost } from '../ledger/state/state.ts'
@@ -42,8 +43,10 @@ export function replicaHosts(
   const assigned = new Set(assignment)
   const layerLimit = layerLimitIn(members).count
   const withData = [...dataOf(view, app).hosts.map(({ node }) => node), ...(view.restored ?? [])]
-  const dataRankOf = (node: NodeId): number | undefined =>
-    withData.includes(node) ? withData.indexOf(node) : undefined
+  const ranksOf = (node: NodeId): Pick<ReplicaHost, 'dataRank' | 'failureRank'> => ({
+    dataRank: rankIn(withData, node),
+    failureRank: rankIn(app.failedOn ?? [], node),
+  })
   const otherApps = new Map<NodeId, string[]>()
   for (const other of appsOf(value))
     for (const node of other.assignment ?? []) otherApps.set(node, [...(otherApps.get(node) ?? []), other.layer])
@@ -78,7 +81,7 @@ export function replicaHosts(
         state: stateOf(view, member, placement, hostPermits.get(node)),
         matches: group === value.group && mayRun && matchesPlacement(placement, view.labelsOf(member)),
         replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
-        dataRank: dataRankOf(node),
+        ...ranksOf(node),
         partners: member.status === 'alive' ? partners.filter(({ hosts }) => hosts.includes(node)).length : 0,
         load,
         atLayerLimit: taken >= layerLimit && !layers.some(each => each.layer === layer),
@@ -97,10 +100,13 @@ export function replicaHosts(
     ...unlisted.map((node): ReplicaHost => {
       const isLost = isWrittenOff(value, node) || isOverdue(view, view.watchingSince, placement)
       const state = isLost ? 'lost' : 'down'
-      return { node, zone: '', matches, state, replica: 'none', dataRank: dataRankOf(node), load: 0 }
+      return { node, zone: '', matches, state, replica: 'none', ...ranksOf(node), load: 0 }
     }),
   ]
 }
+
+const rankIn = (nodes: readonly NodeId[], node: NodeId): number | undefined =>
+  nodes.includes(node) ? nodes.indexOf(node) : undefined
 
 const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failover }: Placement): boolean =>
   failover !== null && now - Math.max(since, watchingSince) >= failover
@@ -141,24 +147,40 @@ function votersView(view: PlacementView, app: App, placement: Placement): Replic
     .map(host => (host.state === 'lost' && completed.includes(host.node) ? { ...host, state: 'down' } : host))
 }
 
-/** Returns the new replica assignment that the voters should commit for an app, or undefined if it is unchanged. */
-export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {
+/**
+ * Returns the hosts that should have an app's replicas, and those that keep theirs only until these serve. The replicas
+ * on `unproven` hosts do not count as serving yet.
+ */
+export function wantedHosts(
+  view: PlacementView,
+  app: App,
+  unproven: readonly NodeId[] = [],
+): ReturnType<typeof assignReplicas> | undefined {
   const { placement, assignment: current } = app
-  if (placement?.replicas == null || current === null) return undefined
+  if (placement?.replicas == null || current === null || isStopped(app)) return undefined
   const wanted = { replicas: placement.replicas, pinned: isPinned(placement) }
   // Examine only the assigned hosts unless a replica needs a new host, because this runs twice a second.
   const own = votersView({ ...view, members: membersIn(view, current) }, app, placement)
-  const hosts = isSettled(wanted, own) ? own : votersView(view, app, placement)
+  const hosts = (isSettled(wanted, own) ? own : votersView(view, app, placement)).map(
+    (host): ReplicaHost =>
+      host.replica === 'serving' && unproven.includes(host.node) ? { ...host, replica: 'present' } : host,
+  )
   const { assignment, outgoing } = assignReplicas(wanted, current, hosts)
   // An exclusive app has to stop before it can start elsewhere.
-  const next = [...assignment, ...(placement.exclusive ? [] : outgoing)].sort()
-  return next.join() === current.toSorted().join() ? undefined : next
+  return { assignment, outgoing: placement.exclusive ? [] : outgoing }
+}
+
+/** Returns the new replica assignment that the voters should commit for an app, or undefined if it is unchanged. */
+export function reassignment(view: PlacementView, app: App, unproven?: readonly NodeId[]): NodeId[] | undefined {
+  const wanted = wantedHosts(view, app, unproven)
+  const next = wanted && [...wanted.assignment, ...wanted.outgoing].sort()
+  return next?.join() === app.assignment?.toSorted().join() ? undefined : next
 }
 
 /** Whether the voters would find another host for a node's replica, if the node were drained. */
 export function canVacate(view: PlacementView, app: App, node: NodeId): boolean {
   const { placement, assignment } = app
-  if (placement?.replicas == null || assignment === null) return false
+  if (placement?.replicas == null || assignment === null || isStopped(app)) return false
   const wanted = { replicas: placement.replicas, pinned: isPinned(placement) }
   const hosts = votersView(view, app, placement).map(
     (host): ReplicaHost => (host.node === node ? { ...host, state: 'vacating' } : host),

@@ -29,6 +29,8 @@ export interface Requirements {
   readonly volumes?: readonly string[] | undefined
   /** Whether it may keep data in a path of the host, which does not move with it. */
   readonly writesToHost?: true | undefined
+  /** Whether its program must not start again after it has failed. */
+  readonly runsOnce?: true | undefined
 }
 
 export const NO_REQUIREMENTS: Requirements = { memory: 0 }

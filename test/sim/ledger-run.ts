@@ -1,6 +1,6 @@
 // Runs many schedules of the ledger simulator:
 // `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--jobs]
-// [--data] [--stacks] [--broken NAME]`.
+// [--data] [--failing] [--stacks] [--broken NAME]`.
 // Prints the seed of each schedule with a violation. To replay one exactly, pass `--schedules 1 --seed SEED`.
 // If interrupted, reports on the schedules finished so far.
 import { setImmediate } from 'node:timers/promises'
@@ -18,6 +18,7 @@ const { values } = parseArgs({
     rogue: { type: 'boolean', default: false },
     jobs: { type: 'boolean', default: false },
     stacks: { type: 'boolean', default: false },
+    failing: { type: 'boolean', default: false },
     data: { type: 'boolean', default: false },
   },
 })
@@ -28,6 +29,7 @@ const options = {
   rogue: values.rogue,
   jobs: values.jobs,
   data: values.data,
+  failing: values.failing,
   stacks: values.stacks,
   ...(values.churn === undefined ? {} : { churn: values.churn }),
   ...(values.voters === undefined ? {} : { voters: Number(values.voters) }),
@@ -66,7 +68,7 @@ for (let index = 0; index < schedules; index++) {
     )
 }
 process.stdout.write(describeTally(tally, schedules))
-const checked = `${values.rogue ? 'I1 to I4, I6, I7, I13, S2' : 'I1 to I13, P1'}${values.jobs || values.stacks ? ', J1' : ''}${values.data ? ', D1' : ''}${values.stacks ? ', K1' : ''}`
+const checked = `${values.rogue ? 'I1 to I4, I6, I7, I13, S2' : 'I1 to I13, P1'}${values.jobs || values.stacks ? ', J1' : ''}${values.failing ? ', P2' : ''}${values.data ? ', D1' : ''}${values.stacks ? ', K1' : ''}`
 const verdict = violations === 0 ? 'no violation' : `${violations} with a violation`
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(

@@ -18,6 +18,8 @@ test('all ledger invariants hold under random faults, churn, operator commands a
   expect(violations(60, { jobs: true })).toEqual([])
   expect(violations(60, { data: true })).toEqual([])
   expect(violations(60, { ports: true })).toEqual([])
+  expect(violations(120, { failing: true })).toEqual([])
+  expect(violations(30, { failing: true, data: true })).toEqual([])
   expect(violations(60, { stacks: true })).toEqual([])
   expect(violations(200, { rogue: true })).toEqual([])
   // Hardly any host stays listed as failed for long enough to be dismissed. One does with this seed.
@@ -142,6 +144,11 @@ const CAUGHT_WITH_DATA: typeof CAUGHT = [
 const CAUGHT_WITH_PORTS: typeof CAUGHT = [
   ['ports-ignored', 'P1: a replica of db is given to a host where its port', 22],
 ]
+const CAUGHT_WITH_FAILURES: typeof CAUGHT = [
+  ['failures-ignored', 'P2: db stays on a host where it fails', 14],
+  ['failures-forgotten', 'P2: api moves in circles', 4],
+  ['failing-data-moved', 'D1: api has data, and is moved', 1],
+]
 const CAUGHT_WITH_STACKS: typeof CAUGHT = [
   ['order-ignored', 'K1: a host flips out of order', 7],
   ['order-ignored', 'K1: a pre-deploy command runs out of order', 13],
@@ -184,6 +191,16 @@ test.each(CAUGHT_WITH_PORTS)(
   },
 )
 
+test.each(CAUGHT_WITH_FAILURES)(
+  'with failing replicas, the checker reports the injected bug %s as "%s"',
+  (broken, violation, seed) => {
+    const options = { failing: true, data: violation.startsWith('D1') }
+    expect(runSchedule(seed, options).violations).toEqual([])
+    const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
+    expect(violations.some(text => text.startsWith(violation))).toBe(true)
+  },
+)
+
 test('the test cases cover every injected bug and every ledger, job, placement, data and stack invariant', () => {
   const all = [
     ...CAUGHT,
@@ -192,11 +209,12 @@ test('the test cases cover every injected bug and every ledger, job, placement, 
     ...CAUGHT_WITH_JOBS,
     ...CAUGHT_WITH_DATA,
     ...CAUGHT_WITH_PORTS,
+    ...CAUGHT_WITH_FAILURES,
     ...CAUGHT_WITH_STACKS,
   ]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^[DIJKP]\d+/) ?? [])
   expect(new Set(reported)).toEqual(
-    new Set(['D1', 'J1', 'K1', 'P1', ...Array.from({ length: 13 }, (_, index) => `I${index + 1}`)]),
+    new Set(['D1', 'J1', 'K1', 'P1', 'P2', ...Array.from({ length: 13 }, (_, index) => `I${index + 1}`)]),
   )
 })

@@ -17,19 +17,23 @@ import {
   dataOf,
   groupMovesData,
   isPlaced,
+  isStopped,
   isWrittenOff,
+  keptFailing,
   type ListedMember,
   lacksMemoryToDeploy,
   MIN_LEASE_MS,
   movesFor,
   NO_REQUIREMENTS,
   needsAnything,
+  obstacleToMove,
   type PlacementView,
   placedOn,
   portConflictToDeploy,
   type ReplicaHost,
   type Requirements,
   replicaHosts,
+  spreadReplicas,
   type VolumePartner,
   volumePartners,
 } from '../../../rollout/index.ts'
@@ -175,7 +179,9 @@ function changeTo(
   const current =
     app.assignment ??
     hosts.filter(({ replica, state }) => replica !== 'none' && state !== 'lost').map(({ node }) => node)
-  const { assignment } = assignReplicas(wanted, chosen ?? preferredHosts(view, app, current, partners), hosts)
+  const { assignment: kept } = assignReplicas(wanted, chosen ?? preferredHosts(view, app, current, partners), hosts)
+  const maySpread = chosen === undefined && !wanted.pinned && partners.length === 0 && !obstacleToMove(view, app)
+  const assignment = maySpread ? spreadReplicas(kept, hosts) : kept
   if (!isSame) assertEnoughMatch(view, placement, hosts)
   if (!isSame && assignment.length < wanted.replicas) {
     // Most suspicions are refuted within a second, which is no reason to refuse a deploy.
@@ -192,10 +198,13 @@ function changeTo(
   }
   // An app without replicas has an assignment only if a move has taken it out of its placement.
   if (replicas === null) return isSame && app.assignment === null ? {} : { placement }
-  // If the placement is unchanged, a plan moves replicas only if they are pinned, if a current host lacks a port or the
-  // memory for the release, or if other apps decide their hosts. The voters make all other moves.
+  // If the placement is unchanged, a plan moves replicas only if they are pinned, to spread them, if a current host
+  // lacks a port or the memory for the release or is being given up for its failures, or if other apps decide their
+  // hosts. The voters make all other moves, except those of a stopped app.
   const follows = chosen !== undefined || partners.some(partner => !areTogether(current, partner.hosts))
-  const movesNow = wanted.pinned || follows || hosts.some(host => fallsShort(host) && current.includes(host.node))
+  const isUnfit = (host: ReplicaHost): boolean => current.includes(host.node) && (fallsShort(host) || keptFailing(host))
+  const movesNow =
+    wanted.pinned || follows || isStopped(app) || assignment.join() !== kept.join() || hosts.some(isUnfit)
   return isSame && (!movesNow || assignment.join() === current.toSorted().join()) ? {} : { placement, assignment }
 }
 

@@ -1,5 +1,5 @@
 import { isPinned } from '../../../protocol/index.ts'
-import { type App, appsOf, canVacate, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { type App, appsOf, canVacate, isStopped, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { AppData } from '../../data/index.ts'
@@ -69,7 +69,9 @@ export function createEvacuation(
   let leaving = new AbortController()
   const statusOf = ({ layer }: App) => init.layers.find(({ name }) => name === layer)?.status()
   const movableIn = (value: LedgerValue): App[] =>
-    appsOf(value).filter(app => app.assignment !== null && !isPinned(app.placement) && statusOf(app)?.digest != null)
+    appsOf(value).filter(
+      app => app.assignment !== null && !isPinned(app.placement) && !isStopped(app) && statusOf(app)?.digest != null,
+    )
 
   function pending(): string[] {
     const value = init.value()

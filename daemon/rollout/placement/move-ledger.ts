@@ -11,6 +11,7 @@ import {
   isOver,
   isPausedByStall,
   isPlaced,
+  isStopped,
   type LedgerValue,
   matchesPlacement,
   type PlacementView,
@@ -100,7 +101,7 @@ export function createMoveLedger(
     destinationFor: async (apps, excluded) => destinationFor(await view(), apps.map(app), self, excluded),
     failoverOf: async (name, turns) => failoverOf(await view(), app(name), self, turns),
     expired: () =>
-      namesOf(({ placement, lease }) => placement?.fromSnapshot === true && lease?.expiredOn !== undefined),
+      namesOf(app => app.placement?.fromSnapshot === true && app.lease?.expiredOn !== undefined && !isStopped(app)),
     lost: () =>
       namesOf(({ moves, assignment }) => moves?.lost?.includes(self) === true && assignment?.includes(self) === false),
   }

@@ -23,10 +23,11 @@ const MAX_IMAGES = 4_096
 const OWN_ADDRESS = 'own-address.invalid'
 
 /**
- * Returns `run.resources.memory` in bytes, or 0. It parses no other setting, so it also accepts newer release formats.
+ * Returns `run.resources.memory` in bytes, or 0 if that is not set or the app is stopped. It parses no other setting, so
+ * it also accepts newer release formats.
  */
 export function memoryLimitOf({ run }: Release): number {
-  const { memory } = settings.isRecord(run.resources) ? run.resources : {}
+  const { memory } = settings.isRecord(run.resources) && run.stopped === undefined ? run.resources : {}
   return settings.resourcesSchema.safeParse({ memory }).data?.memory ?? 0
 }
 
@@ -81,9 +82,10 @@ export const requirementsOf = (kind: Manifest['kind'], release: Release | undefi
     ? NO_REQUIREMENTS
     : {
         memory: memoryLimitOf(release),
-        ports: portsOf(kind, release),
+        ports: release.run.stopped === undefined ? portsOf(kind, release) : undefined,
         volumes: volumesOf(release),
         ...(writesToHost(release) && { writesToHost: true }),
+        ...(release.run.restart === 'never' && { runsOnce: true }),
       }
 
 /** The requirements of the releases that a group runs, from their manifests. */

@@ -248,9 +248,11 @@ function step(before: AppState, action: RolloutAction, plan: Plan): AppState | R
   }
 }
 
-function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
+function assign(ledger: AppLedger, action: ActionOf<'assign'>): AppLedger | Refusal {
+  const { app: layer, placement, from, to, failedOn } = action
   const app = stateOf(ledger, layer)
-  if (!isDeepStrictEqual(app.placement, placement) || app.assignment?.join() !== from.join())
+  const hasOtherFailures = failedOn !== undefined && failedOn.from.join() !== (app.failedOn ?? []).join()
+  if (!isDeepStrictEqual(app.placement, placement) || app.assignment?.join() !== from.join() || hasOtherFailures)
     return refuse(
       'stale',
       `cannot reassign the replicas of ${layer}: their placement changed after the request was prepared`,
@@ -262,7 +264,7 @@ function assign(ledger: AppLedger, { app: layer, placement, from, to }: ActionOf
       'conflict',
       'the new replica assignment lists a host twice, or adds a host that is out of service or written off',
     )
-  return withState(ledger, { ...app, assignment: to })
+  return withState(ledger, { ...app, assignment: to, ...(failedOn && { failedOn: failedOn.to }) })
 }
 
 function changeJob(
@@ -280,7 +282,10 @@ function changeJob(
 function refuseIfFull(after: AppLedger, action: FormatAction): Refusal | undefined {
   const { type } = action
   const plans = plansStartedBy(action)
-  const grows = ['grant', 'claim', 'record-data'].includes(type) || (type === 'move' && action.step === 'begin')
+  const grows =
+    ['grant', 'claim', 'record-data'].includes(type) ||
+    (type === 'move' && action.step === 'begin') ||
+    (type === 'assign' && (action.failedOn?.to.length ?? 0) > 0)
   if (!grows && plans.length === 0) return undefined
   const limit =
     type === 'grant' || (type === 'claim' && action.job === PRE_DEPLOY)

@@ -9,6 +9,7 @@ import { isActive, rolloutsOf } from './checks/read.ts'
 import { startChurn } from './churn.ts'
 import { EPOCH_START } from './fleet.ts'
 import { hear } from './hosts.ts'
+import { fallIll } from './illness.ts'
 import { intrude } from './intruder.ts'
 import { allowForPreDeploys } from './jobs.ts'
 import { loseFiles } from './lost-files.ts'
@@ -23,6 +24,7 @@ import {
   withAbsences,
   withChurn,
   withData,
+  withFailures,
   withMemory,
   withPorts,
   withRogue,
@@ -62,6 +64,8 @@ export interface Options {
   readonly data?: boolean
   /** Makes two apps compete for host ports. Implies churn. */
   readonly ports?: boolean
+  /** Moves replicas that keep failing, and ends with an app that does. Implies churn. */
+  readonly failing?: boolean
   /** Deploys the apps as a stack, with pre-deploy commands. Implies churn. */
   readonly stacks?: boolean
   readonly broken?: Broken
@@ -98,7 +102,8 @@ export function runSchedule(
     data = false,
     ports = false,
     stacks = false,
-    churn = data || ports || stacks || (!rogue && seed % 4 !== 0),
+    failing = false,
+    churn = data || ports || failing || stacks || (!rogue && seed % 4 !== 0),
   }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
@@ -112,7 +117,8 @@ export function runSchedule(
   const drawn = withSystem(rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed, apart)
   const schedule = churn ? withMemory(withAbsences(drawn, apart), seededRandom(seed + 2 ** 30)) : drawn
   const staged = withStages(schedule, seededRandom(seed + 2 ** 29))
-  const chosen = data ? withData(staged) : ports ? withPorts(staged) : staged
+  const varied = data ? withData(staged) : ports ? withPorts(staged) : staged
+  const chosen = failing ? withFailures(varied) : varied
   const world = createWorld(stacks ? withStacks(chosen, seededRandom(seed + 2 ** 28)) : chosen, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
@@ -154,7 +160,7 @@ export function runSchedule(
   let endCheckAt = 0
   while (!isFound() && world.now < EPOCH_START + (rogue ? ROGUE_FOR : FAULTS_FOR + PATIENCE)) {
     if (world.now >= endCheckAt) {
-      if (hasEnded(world)) break
+      if (hasEnded(world) && !fallIll(world)) break
       if (churn) endCheckAt = world.now + END_CHECK_MS
     }
     const event = agenda.next()

@@ -12,6 +12,7 @@ import {
   type Requirements,
   type UnavailableMember,
 } from '../../../rollout/index.ts'
+import { looksIll } from './illness.ts'
 import { limitOf, memoryOf } from './memory.ts'
 import { portOf } from './ports.ts'
 import { DETECTION_MS } from './schedule.ts'
@@ -24,6 +25,7 @@ import { isUpgraded } from './world.ts'
 const VOTER_TIMEOUT_MS = 2_000
 const OLD_FEATURES = ['releases', 'converge', 'signed-orders']
 const FEATURES = [...OLD_FEATURES, 'app-ledger', 'app-data', 'stacks', RUNS_RELEASES]
+const HEALING_FEATURES = [...FEATURES, 'moves', 'operations']
 
 /** Returns the layers in a host's health report, which omits apps that are neither running nor being installed. */
 export const reportedLayers = ({ layers }: Host): Layer[] =>
@@ -48,7 +50,7 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
     digest: current,
     layer: name,
     data: current === null || dataSince === undefined ? undefined : { since: dataSince },
-    health: failingSince <= knownUntil ? 'failing' : 'passing',
+    health: failingSince <= knownUntil || looksIll(world, host, name) ? 'failing' : 'passing',
   }))
   const snapshot = {
     id: host.node,
@@ -58,7 +60,7 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
     status,
     since: host.member.since + observer.skew,
     layers,
-    features: isUpgraded(world) ? FEATURES : OLD_FEATURES,
+    features: world.schedule.failing ? HEALING_FEATURES : isUpgraded(world) ? FEATURES : OLD_FEATURES,
     memory: memoryOf(world, host),
     replaces: null,
     drained: host.drained ? {} : null,

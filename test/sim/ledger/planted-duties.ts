@@ -1,6 +1,7 @@
+import type { LayerStatus } from '../../../protocol/index.ts'
 import type { Duty, DutyView, Finding } from '../../../rollout/duties/duty.ts'
 import { stacks, stacksDuty } from '../../../rollout/duties/stacks.ts'
-import { GROUP_DUTIES, type LedgerValue } from '../../../rollout/index.ts'
+import { type App, GROUP_DUTIES, type LedgerValue, type ListedMember, type MemberList } from '../../../rollout/index.ts'
 import { appOf, hasApps } from './checks/read.ts'
 import type { Broken } from './planted-faults.ts'
 import type { World } from './types.ts'
@@ -16,28 +17,48 @@ const seeing =
       const watch = duty.start(changed(first))
       return {
         observe: view => watch.observe?.(changed(view)) === true,
-        look: view => watch.look(changed(view)).map(finding => withRealPlacement(view.value, finding)),
+        look: view => watch.look(changed(view)).map(finding => withRealState(view.value, finding)),
       }
     },
   })
 
-/** The ledger refuses a move that names another placement than its own. */
-const withRealPlacement = (value: LedgerValue, finding: Finding): Finding =>
-  finding.type === 'due' && finding.action.type === 'assign'
-    ? { ...finding, action: { ...finding.action, placement: appOf(value, finding.action.app)!.placement } }
-    : finding
+/** The ledger refuses a move that names another placement, or other failures, than its own. */
+function withRealState(value: LedgerValue, finding: Finding): Finding {
+  if (finding.type !== 'due' || finding.action.type !== 'assign') return finding
+  const { action } = finding
+  const { placement, failedOn: from = [] } = appOf(value, action.app)!
+  return {
+    ...finding,
+    action: { ...action, placement, ...(action.failedOn && { failedOn: { ...action.failedOn, from } }) },
+  }
+}
 
 const never = (duty: Duty): Duty => ({ ...duty, applies: () => false })
 
+const withApps = (value: LedgerValue, change: (app: App) => Partial<App>): LedgerValue =>
+  hasApps(value) ? { ...value, apps: value.apps.map(app => ({ ...app, ...change(app) })) } : value
+
+const withLayers = (members: MemberList, change: Partial<LayerStatus>): MemberList => {
+  const changed = (member: ListedMember): ListedMember => ({
+    ...member,
+    layers: member.layers.map(layer => ({ ...layer, ...change })),
+  })
+  return {
+    ...members,
+    all: () => members.all().map(changed),
+    find: node => members.find(node) && changed(members.find(node)!),
+  }
+}
+
 const withFailover = (failover: number | null) =>
   seeing(({ value }) => ({
-    value: hasApps(value)
-      ? {
-          ...value,
-          apps: value.apps.map(app => ({ ...app, placement: app.placement && { ...app.placement, failover } })),
-        }
-      : value,
+    value: withApps(value, ({ placement }) => ({ placement: placement && { ...placement, failover } })),
   }))
+
+const withoutData = seeing(({ value, members }) => ({
+  value: withApps(value, () => ({ data: undefined })),
+  members: withLayers(members, { data: undefined }),
+}))
 
 const halvingSoaks = seeing(({ plans }) => ({
   plans(id) {
@@ -53,6 +74,9 @@ const FAULTS: Partial<Record<Broken, readonly [duty: string, plant: (duty: Duty)
   'leavers-awaited': ['skip', never],
   'failover-ignored': ['failover', withFailover(null)],
   'pin-ignored': ['failover', withFailover(0)],
+  'failures-ignored': ['failover', seeing(({ members }) => ({ members: withLayers(members, { health: 'passing' }) }))],
+  'failures-forgotten': ['failover', seeing(({ value }) => ({ value: withApps(value, () => ({ failedOn: [] })) }))],
+  'failing-data-moved': ['failover', withoutData],
   'data-unrecorded': ['record-data', never],
   'steps-unattended': ['stacks', never],
   'lost-at-once': ['lost-runs', seeing(({ watchedMs }) => ({ watchedMs: watchedMs * 1_000 }))],

@@ -76,6 +76,8 @@ export interface Schedule {
   readonly stacks?: boolean
   /** Releases write data, and hosts change their group and lose disks. */
   readonly data?: boolean
+  /** Voters move replicas that keep failing, and the run ends with an app that does. See illness.ts. */
+  readonly failing?: boolean
   /** How long a host must be absent before voters reclaim its permits (the policy's `reclaimAfter`). */
   readonly reclaimAfterMs?: number | undefined
   /** Gives releases memory limits, and makes hosts too small to fit every release. */
@@ -216,6 +218,17 @@ export const withData = (schedule: Schedule): Schedule => ({
   upgradedAt: EPOCH_START,
   limitsMemory: false,
   apps: schedule.apps.slice(0, RELEASES.length).map(({ k }, at) => ({ name: RELEASES[at]!, k, isRelease: true })),
+  churn: { ...schedule.churn!, neglected: undefined },
+})
+
+/** Makes the apps releases, with hosts to spare, under voters that move failing replicas. */
+export const withFailures = (schedule: Schedule): Schedule => ({
+  ...schedule,
+  failing: true,
+  hosts: Math.max(schedule.hosts, 5),
+  upgradedAt: EPOCH_START,
+  limitsMemory: false,
+  apps: RELEASES.map(name => ({ name, k: schedule.apps[0]!.k, isRelease: true })),
   churn: { ...schedule.churn!, neglected: undefined },
 })
 

@@ -1,3 +1,4 @@
+import { checkMoves, illnessUnsettled } from '../illness.ts'
 import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
 import { createDataCheck } from './data.ts'
@@ -40,6 +41,7 @@ export function createChecks(world: () => World): Checks {
       budget.committed(before, value)
       leaves.committed(before, value)
       checkPlacements(world(), before, value)
+      checkMoves(world(), before, value)
       data.committed(before, value)
       stacks.committed(value)
     },
@@ -55,7 +57,7 @@ export function createChecks(world: () => World): Checks {
           targets.straggler(name) ?? misplaced(world(), name) ?? overcommitted(world(), name) ?? data.unsettled(name)
         if (violation !== undefined) return violation
       }
-      return undefined
+      return illnessUnsettled(world())
     },
   }
 }
