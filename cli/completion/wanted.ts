@@ -39,6 +39,8 @@ const MEANING: Readonly<Record<string, Live | 'files'>> = {
   zone: 'zone',
   layer: 'layer',
   app: 'layer',
+  // The first argument of `jobs` is usually an app.
+  run: 'layer',
   'app|stack': 'layer',
   digest: 'evidence',
   generation: 'generation',

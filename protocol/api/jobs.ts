@@ -20,9 +20,15 @@ const jobSchema = z.object({
   /**
    * The job's runs, oldest first. A scheduled run has its `scheduled` time. A `preDeploy` run has `generation` instead.
    * It also has `release` (`name:version`), as long as that generation is in the app's history.
+   * A run that `fleetctl jobs run` started is `manual`.
    */
   runs: list(
-    jobRunSchema.extend({ scheduled: time.optional(), generation: counter.optional(), release: z.string().optional() }),
+    jobRunSchema.extend({
+      scheduled: time.optional(),
+      manual: z.literal(true).optional(),
+      generation: counter.optional(),
+      release: z.string().optional(),
+    }),
   ),
   /**
    * Ranges of consecutive scheduled times at which the job did not run. `to` and `count` are null for a range of more

@@ -2,22 +2,27 @@ import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../identity/ids.ts'
 import type { Manifest } from '../images/manifest.ts'
 import type { Policy } from '../statements/policy.ts'
-import type { RunOrder } from '../statements/run.ts'
+import type { CommandOrder } from '../statements/run.ts'
 import type { Statement } from '../statements/statement.ts'
 import { signaturesMissing } from './checks.ts'
 import { covers, grantsOf, useOf } from './grants.ts'
 
 // A one-off command needs the same signatures as a deploy of its release, because it gets that release's secrets.
 
-const isDeployerOfRun = (policy: Policy, keys: readonly PublicKey[], order: RunOrder, manifest: Manifest): boolean =>
+const isDeployerOfRun = (
+  policy: Policy,
+  keys: readonly PublicKey[],
+  order: CommandOrder,
+  manifest: Manifest,
+): boolean =>
   grantsOf(policy, keys).some(grant => covers(grant, { ...useOf(manifest), layer: order.app, group: order.group }))
 
 /** How many more operators must sign. A deployer's signature is enough by itself. */
-export const runApprovalsMissing = (policy: Policy, order: Statement<RunOrder>, manifest: Manifest): number =>
+export const runApprovalsMissing = (policy: Policy, order: Statement<CommandOrder>, manifest: Manifest): number =>
   isDeployerOfRun(policy, order.signers, order.body, manifest) ? 0 : signaturesMissing(policy, order)
 
 /** Throws `unauthorized` unless the key is an operator's, or may deploy this release. */
-export function assertMaySignRun(policy: Policy, key: PublicKey, order: RunOrder, manifest: Manifest): void {
+export function assertMaySignRun(policy: Policy, key: PublicKey, order: CommandOrder, manifest: Manifest): void {
   if (policy.operators.includes(key) || isDeployerOfRun(policy, [key], order, manifest)) return
   throw new FleetError(
     'unauthorized',
@@ -28,7 +33,7 @@ export function assertMaySignRun(policy: Policy, key: PublicKey, order: RunOrder
 /** Throws `unauthorized` unless the order has enough signatures, and the caller is one of its authorized signers. */
 export function assertMayStartRun(
   policy: Policy,
-  order: Statement<RunOrder>,
+  order: Statement<CommandOrder>,
   caller: PublicKey | undefined,
   manifest: Manifest,
 ): void {
@@ -42,6 +47,6 @@ export function assertMayStartRun(
   if (missing > 0)
     throw new FleetError(
       'unauthorized',
-      `the command has ${policy.threshold - missing} of the ${policy.threshold} operators' signatures that policy ${policy.version} requires; save it with --sign FILE, and have others run: fleetctl run --approve FILE`,
+      `the command has ${policy.threshold - missing} of the ${policy.threshold} operators' signatures that policy ${policy.version} requires; save it with --sign FILE, and have others add theirs with --approve FILE`,
     )
 }

@@ -1,4 +1,4 @@
-// The protocol of a `fleetctl run` or `fleetctl data` session, between fleetctl and the app's host. The daemon in between
+// The sessions of `fleetctl run`, `exec`, `jobs run` and `data`, between fleetctl and the app's host. The daemon in between
 // may belong to another group and must not see secrets, so it only relays a TLS connection. Both ends authenticate with
 // their keys inside that connection.
 import { createHash } from 'node:crypto'
@@ -35,9 +35,12 @@ const data = bytes(MAX_RUN_DATA_BYTES)
 const cells = z.number().int().min(0).max(65_535)
 const size = { rows: cells, columns: cells }
 
+/** The requests that carry a `RUN_ORDER`, an `EXEC_ORDER` and a `JOB_ORDER`. */
+const START_TYPES = ['start', 'start-exec', 'start-job'] as const
+
 export const runRequestSchema = z.discriminatedUnion('type', [
   z.object({
-    type: z.literal('start'),
+    type: z.enum(START_TYPES),
     order: bytes(LIMITS.runOrder),
     proof,
     terminal: z.object({ ...size, name: z.string().regex(/^[\w.+-]{1,64}$/) }).nullable(),
@@ -49,6 +52,7 @@ export const runRequestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('resize'), ...size }),
 ])
 export type RunRequest = z.infer<typeof runRequestSchema>
+export type StartType = (typeof START_TYPES)[number]
 
 export const runReplySchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('hello'), proof }),

@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { RUN_OUTCOMES } from '../rollouts/jobs.ts'
+import { jobName } from '../settings/jobs.ts'
 import { text } from '../settings/text.ts'
 import { digest, label, nodeId, time } from './fields.ts'
 import type { StatementKind } from './statement.ts'
@@ -29,3 +30,18 @@ export const RUN_ORDER: StatementKind<RunOrder> = {
   maxBytes: LIMITS.runOrder,
   tooLarge: { subject: 'the command and its arguments', remedy: 'send large data on standard input instead' },
 }
+
+/** The same, in the release's running instance. With its own domain, no fleetd can take it for a `RUN_ORDER`. */
+export const EXEC_ORDER: StatementKind<RunOrder> = { ...RUN_ORDER, domain: 'fleetd/exec/1' }
+
+/** An order to run one of the release's jobs now. */
+const jobOrderSchema = runOrderSchema.omit({ command: true }).extend({ job: jobName })
+export type JobOrder = z.infer<typeof jobOrderSchema>
+export const JOB_ORDER: StatementKind<JobOrder> = {
+  domain: 'fleetd/run-job/1',
+  schema: jobOrderSchema,
+  maxBytes: LIMITS.runOrder,
+}
+
+/** What all three orders say: where the command runs, and until when it may start. */
+export type CommandOrder = Omit<RunOrder, 'command'>

@@ -37,6 +37,8 @@ export type JobInput =
    * if no quorum answered.
    */
   | { readonly type: 'answered'; readonly action: ActionOf<'claim' | 'finish'>; readonly app: AppState | null }
+  /** An operator asks for a run now. It is answered with `start` for a run with this new `id`, or with `decline`. */
+  | { readonly type: 'request'; readonly job: string; readonly id: number }
   | { readonly type: 'ended'; readonly id: number; readonly result: RunResult }
 
 export type JobEffect =
@@ -45,6 +47,12 @@ export type JobEffect =
   /** Record the run on disk, then start it in this image. Always reply `ended`, even if one of these steps fails. */
   | { readonly type: 'start'; readonly run: LocalRun; readonly image: Digest }
   | { readonly type: 'forget'; readonly run: LocalRun }
+  | { readonly type: 'decline'; readonly id: number; readonly cause: DeclineCause }
+
+/** After `no-quorum`, the run still starts if the voters turn out to have granted it. */
+export type DeclineCause = 'running' | 'not-ready' | 'no-quorum'
+
+export const newRunId = (random: Random): number => random.int(2 ** 24) * 2 ** 24 + random.int(2 ** 24)
 
 export interface JobScheduler {
   /** Handles one input and returns the effects to run. `now` is wall-clock time. */
@@ -75,6 +83,8 @@ class Scheduler implements JobScheduler {
   private readonly runs = new Map<number, { readonly run: LocalRun; readonly result?: RunResult }>()
   /** This process's requests to the ledger for the right to run a job, for runs that it has not started yet. */
   private unanswered: ActionOf<'claim'>[] = []
+  /** The id of each job's manual run that has been neither started nor declined. */
+  private readonly requests = new Map<string, number>()
   /** The jobs with a proposal in flight. */
   private readonly proposing = new Set<string>()
   private readonly retryAt = new Map<string, number>()
@@ -92,6 +102,7 @@ class Scheduler implements JobScheduler {
     this.effects = []
     if (input.type === 'situation') this.situation = input
     if (input.type === 'answered') this.onAnswer(now, input.action, input.app)
+    if (input.type === 'request') this.onRequest(input.job, input.id)
     const ended = input.type === 'ended' ? this.runs.get(input.id) : undefined
     if (input.type === 'ended' && ended !== undefined) this.runs.set(input.id, { ...ended, result: input.result })
     const wakes = this.jobNames().flatMap(job => this.advance(now, job) ?? [])
@@ -105,6 +116,7 @@ class Scheduler implements JobScheduler {
       ...[...this.runs.values()].map(({ run }) => run.job),
       ...(app?.jobs ?? []).filter(job => openRunOf(job)?.node === this.init.node).map(({ name }) => name),
       ...Object.keys(host?.jobs ?? {}),
+      ...this.requests.keys(),
       ...(host?.preDeploy === undefined ? [] : [PRE_DEPLOY]),
     ]
     return [...new Set(names)]
@@ -129,8 +141,9 @@ class Scheduler implements JobScheduler {
 
   private nextAction(now: Millis, job: string): ActionOf<'claim' | 'finish'> | undefined {
     const local = [...this.runs.values()].find(({ run }) => run.job === job)
+    if (local !== undefined && local.result === undefined) this.decline(job, 'running')
     if (local !== undefined) return local.result && this.finishOf(now, local.run, local.result)
-    if (this.situation === undefined) return undefined
+    if (this.situation === undefined) return void this.decline(job, 'not-ready')
     const { app, host } = this.situation
     const known = jobOf(app, job)
     const open = known && openRunOf(known)
@@ -140,17 +153,34 @@ class Scheduler implements JobScheduler {
       const own = this.unanswered.find(({ id }) => id === open.id)
       return own ?? this.finishOf(now, { job, due: open.due, id: open.id }, { outcome: 'lost', code: null })
     }
+    const requested = this.requests.get(job)
+    // Only the voters know for sure whether another host is running the job, so a request goes to them in any case.
+    const manual = requested !== undefined && host.isInService ? claimFor(app, host, job, now) : undefined
+    if (manual !== undefined) return this.claimOf(now, { ...manual, manual: true }, requested!)
+    this.decline(job, 'not-ready')
     const claim = nextClaim(app, host, job, now)
-    return claim && this.claimOf(now, claim)
+    if (claim === undefined) return undefined
+    const earlier = this.unanswered.find(each => each.job === job && each.due === claim.due && !each.manual)
+    return this.claimOf(now, claim, earlier?.id ?? newRunId(this.init.random))
   }
 
-  private claimOf(now: Millis, { image: _, ...claim }: Claim): ActionOf<'claim'> {
-    const { node, layer: app, random } = this.init
-    const earlier = this.unanswered.find(({ job, due }) => job === claim.job && due === claim.due)
-    const id = earlier?.id ?? random.int(2 ** 24) * 2 ** 24 + random.int(2 ** 24)
-    const action = { type: 'claim', ...claim, app, node, id, now } as const
-    this.unanswered = [...this.unanswered.filter(each => each !== earlier), action].slice(-MAX_UNANSWERED)
+  private claimOf(now: Millis, { image: _, ...claim }: Claim & Pick<JobRun, 'manual'>, id: number): ActionOf<'claim'> {
+    const action = { type: 'claim', ...claim, app: this.init.layer, node: this.init.node, id, now } as const
+    this.unanswered = [...this.unanswered.filter(each => each.id !== id), action].slice(-MAX_UNANSWERED)
     return action
+  }
+
+  private onRequest(job: string, id: number): void {
+    if (this.requests.has(job)) return void this.effects.push({ type: 'decline', id, cause: 'running' })
+    this.requests.set(job, id)
+    this.retryAt.delete(job)
+  }
+
+  /** Declines the job's waiting request, if it has one. */
+  private decline(job: string, cause: DeclineCause): void {
+    const id = this.requests.get(job)
+    if (id !== undefined) this.effects.push({ type: 'decline', id, cause })
+    this.requests.delete(job)
   }
 
   private finishOf(now: Millis, run: LocalRun, { outcome, code }: RunResult): ActionOf<'finish'> {
@@ -159,13 +189,16 @@ class Scheduler implements JobScheduler {
   }
 
   private onAnswer(now: Millis, action: ActionOf<'claim' | 'finish'>, app: AppState | null): void {
-    const { job, due, id } = action
+    const { job, id } = action
     this.proposing.delete(job)
     if (app !== null && this.situation !== undefined && app.version > this.situation.app.version)
       this.situation = { ...this.situation, app }
-    const run = app === null ? undefined : runOf(app, job, due)
-    const isOpen = run?.id === id && run.node === this.init.node && run.end === null
+    const run = app === null ? undefined : runOf(app, action)
+    const isOpen = run?.end === null
     if (app !== null && isOpen && this.unanswered.some(claim => claim.id === id)) return this.start(app, job, run)
+    if (app === null) this.decline(job, 'no-quorum')
+    else if (this.requests.get(job) === id)
+      this.decline(job, jobOf(app, job)?.runs.at(-1)?.end === null ? 'running' : 'not-ready')
     const local = this.runs.get(id)
     if (app === null || isOpen || local === undefined)
       return void this.retryAt.set(job, now + RETRY_MS + this.init.random.int(RETRY_MS))
@@ -181,6 +214,8 @@ class Scheduler implements JobScheduler {
     const isWanted = job !== PRE_DEPLOY || isForward(phase)
     const claim = isWanted && this.situation ? claimFor({ ...app, phase }, this.situation.host, job, due) : undefined
     this.runs.set(id, claim === undefined ? { run, result: { outcome: 'not-started', code: null } } : { run })
-    if (claim !== undefined) this.effects.push({ type: 'start', run, image: claim.image })
+    if (claim === undefined) return this.decline(job, 'not-ready')
+    if (this.requests.get(job) === id) this.requests.delete(job)
+    this.effects.push({ type: 'start', run, image: claim.image })
   }
 }

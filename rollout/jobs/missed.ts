@@ -17,9 +17,13 @@ export interface MissedTimes {
 /** Returns the scheduled times that a job has missed since its oldest run in the ledger, oldest first. */
 export function missedTimes(app: AppState, name: string, schedule: Schedule, now: Millis): MissedTimes[] {
   const job = jobOf(app, name)
-  const runs = job?.schedule === scheduleText(schedule) ? job.runs.filter(({ due }) => due >= job.scheduledFrom) : []
+  const isSame = job?.schedule === scheduleText(schedule)
+  const runs = isSame ? job.runs.filter(({ due, manual }) => !manual && due >= job.scheduledFrom) : []
   const last = runs.at(-1)
-  const starts = last === undefined ? [deployedAt(app, app.target?.image ?? null)] : runs.map(({ due }) => due)
+  // Manual runs may have pushed all scheduled ones out of the list.
+  const lastUsed = isSame ? job.used.at(-1)?.[1] : undefined
+  const starts =
+    last === undefined ? [lastUsed ?? deployedAt(app, app.target?.image ?? null)] : runs.map(({ due }) => due)
   // Do not count the latest scheduled time as missed while its run can still start. It cannot start if it is over
   // MAX_LATE_MS late, or came due while the previous run was in progress.
   const pending = [...timesBetween(schedule, Math.max(now - MAX_LATE_MS, last?.end?.at ?? 0), now)].at(-1)

@@ -78,8 +78,10 @@ export const deployedAt = ({ history }: AppState, image: Digest | null): number 
 function dueTime(app: AppState, host: JobHost, name: string, now: Millis): number | undefined {
   if (!Object.hasOwn(host.jobs, name)) return undefined
   const job = jobOf(app, name)
-  // Skip scheduled times from before a new job was deployed, and those that fell within the job's last run.
-  const since = job === undefined ? deployedAt(app, host.image) : (job.runs.at(-1)?.end?.at ?? 0)
+  // Skip scheduled times from before a new job was deployed, and those that fell within its last scheduled run. A time
+  // that fell within a manual run has only had to wait.
+  const last = job?.runs.findLast(({ manual }) => !manual)
+  const since = last === undefined ? deployedAt(app, host.image) : (last.end?.at ?? 0)
   const after = Math.max(now - MAX_LATE_MS, app.jobsAfter ?? 0, since > now ? 0 : since)
   return [...timesBetween(host.jobs[name]!, after, now - host.delayOf(name))].at(-1)
 }

@@ -44,14 +44,15 @@ function scheduleLine({ job, schedule }: JobView): string[] {
 }
 
 function rowsOf({ job, runs, missed }: JobView): Row[] {
-  const ran = runs.map(({ name, since, scheduled = since, release, end }): Row => {
+  const ran = runs.map(({ name, since, scheduled = since, manual, release, end }): Row => {
     const took =
       end === null || end.outcome === 'lost' ? '' : span(Math.max(1, Math.round((end.at - since) / 1000)) * 1000)
     const result: Row['result'] =
       end === null
         ? { text: 'running', tint: 'cyan' }
         : { text: describeResult(end), tint: hasSucceeded(end) ? 'green' : 'red' }
-    return { job: release === undefined ? job : `${job} of ${release}`, at: scheduled, host: name, took, result }
+    const label = manual ? `${job} (manual)` : release === undefined ? job : `${job} of ${release}`
+    return { job: label, at: scheduled, host: name, took, result }
   })
   const gaps = missed.map(({ from, to, count }): Row => {
     const times = count === 1 ? '' : to === null ? ' more than 100 times' : ` ${count} times, until ${stamp(to)}`

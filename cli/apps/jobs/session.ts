@@ -2,13 +2,14 @@ import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { connect, type TLSSocket } from 'node:tls'
 import {
+  type CommandOrder,
   FleetError,
+  type JobOrder,
   type KeyPair,
   type NodeId,
   proveKey,
   provenKey,
   publicKeyOf,
-  type RunOrder,
   type RunResult,
   type Statement,
 } from '../../../protocol/index.ts'
@@ -22,6 +23,7 @@ import {
   runFrame,
   runMessages,
   runReplySchema,
+  type StartType,
 } from '../../../protocol/rollouts/run-session.ts'
 import type { Context, Terminal } from '../../context.ts'
 
@@ -110,27 +112,47 @@ export async function withSession<T>(
 export async function runSession(
   context: Context,
   key: KeyPair,
-  order: Statement<RunOrder>,
+  order: Statement<CommandOrder>,
   wantsTerminal: boolean,
+  type: Exclude<StartType, 'start-job'> = 'start',
 ): Promise<RunResult> {
-  const { terminal, signal } = context
+  const { terminal } = context
   const hasTerminal = wantsTerminal && terminal.stdin.isTTY === true && terminal.stdout.isTTY === true
   const start = (proof: string): RunRequest => {
     const size = hasTerminal ? { ...sizeOf(terminal), name: terminalName(terminal) } : null
-    return { type: 'start', order: order.bytes, proof, terminal: size }
+    return { type, order: order.bytes, proof, terminal: size }
   }
   let detach: (() => void) | undefined
   const result = await withSession(context, { node: order.body.node, key, start }, async (reply, { socket, send }) => {
     if (reply.type === 'started') detach ??= attachInput(terminal, hasTerminal, socket, send)
-    else if ('data' in reply && !terminal[reply.type].write(reply.data))
-      await once(terminal[reply.type], 'drain', { signal })
-    return reply.type === 'ended' ? reply.result : undefined
+    return showOutput(context, reply)
   }).finally(() => detach?.())
   if (result !== undefined) return result
   throw new FleetError(
     'unavailable',
     'the connection to the host was lost; the host will stop the command and record the outcome in its audit log',
   )
+}
+
+/** Has a host start a job, and shows its output. Closing the connection leaves the job running. */
+export async function jobSession(context: Context, key: KeyPair, order: Statement<JobOrder>): Promise<RunResult> {
+  const { node, app, group, job } = order.body
+  const start = (proof: string): RunRequest => ({ type: 'start-job', order: order.bytes, proof, terminal: null })
+  const result = await withSession(context, { node, key, start }, async reply => {
+    if (reply.type === 'started') context.hint(`Started ${job}. It goes on if you press Ctrl-C.`)
+    return showOutput(context, reply)
+  })
+  if (result !== undefined) return result
+  throw new FleetError(
+    'unavailable',
+    `the connection to the host was lost, which does not stop ${job}; see "fleetctl jobs ${app} --group ${group}"`,
+  )
+}
+
+/** Writes a command's output. Returns its result if the reply is the last. */
+async function showOutput({ terminal, signal }: Context, reply: RunReply): Promise<RunResult | undefined> {
+  if ('data' in reply && !terminal[reply.type].write(reply.data)) await once(terminal[reply.type], 'drain', { signal })
+  return reply.type === 'ended' ? reply.result : undefined
 }
 
 /** Yields the host's replies until the connection breaks or a read waits longer than SILENCE_MS. */

@@ -2,3 +2,4 @@
 
 export type { LogHost } from './host-reader.ts'
 export { createLogs, type Logs } from './logs.ts'
+export { MAX_PAGE_BYTES, readPage } from './page.ts'

@@ -30,6 +30,7 @@ export const pageRequestSchema = z.object({
   maxBytes: z.number().int().min(MIN_PAGE_BYTES).max(MAX_PAGE_BYTES),
 })
 export type PageRequest = z.infer<typeof pageRequestSchema>
+type Reading = Omit<PageRequest, 'layer' | 'job'>
 
 export const pageSchema = z.object({
   lines: z.array(z.object({ at: fields.time, text: z.string().max(MAX_LOG_LINE) })).max(2 * MAX_PAGE_LINES),
@@ -53,7 +54,7 @@ export interface PageContext {
 }
 
 /** Reads the next lines of a log, with their times and without secrets. */
-export async function readPage(view: LogView, request: PageRequest, context: PageContext): Promise<LogPage> {
+export async function readPage(view: LogView, request: Reading, context: PageContext): Promise<LogPage> {
   // A cursor beyond the end belongs to a log that was deleted.
   const cursor = request.cursor !== null && request.cursor > view.end ? 0 : request.cursor
   const from = await view.seek(cursor ?? (await firstPosition(view, request)))
@@ -70,7 +71,7 @@ export async function readPage(view: LogView, request: PageRequest, context: Pag
 async function readLines(
   view: LogView,
   from: number,
-  request: PageRequest,
+  request: Reading,
   { redact, now }: PageContext,
 ): Promise<Pick<LogPage, 'lines' | 'next' | 'end'>> {
   const end = Math.min(view.end, request.until ?? view.end)
@@ -100,7 +101,7 @@ async function readLines(
   return { lines, next, end }
 }
 
-async function firstPosition(view: LogView, { since, tail }: PageRequest): Promise<number> {
+async function firstPosition(view: LogView, { since, tail }: Reading): Promise<number> {
   const byTime = since === null ? 0 : await view.startOfTime(since)
   return tail === null ? byTime : Math.max(byTime, await view.startOfLines(tail, view.end))
 }

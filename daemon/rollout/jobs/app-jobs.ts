@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import {
   describeResult,
+  FleetError,
   hasSucceeded,
   type NodeId,
   PRE_DEPLOY,
@@ -11,10 +12,12 @@ import {
   type AppState,
   appState,
   createJobScheduler,
+  type DeclineCause,
   type JobEffect,
   type JobHost,
   type JobInput,
   type LedgerAction,
+  newRunId,
   type ProposerOutcome,
 } from '../../../rollout/index.ts'
 import { pause, unlessAborted, withDeadline } from '../../base/time-limit.ts'
@@ -23,6 +26,7 @@ import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { FleetClock } from '../../cluster/fleet-clock.ts'
 import type { JobTask, Tasks } from '../../host/drivers/index.ts'
 import { createEffectRunner } from '../effect-runner.ts'
+import { ManualRun } from './manual-run.ts'
 
 const PROPOSE_TIMEOUT_MS = 10_000
 const POLL_MS = 50
@@ -30,6 +34,8 @@ const POLL_MS = 50
 /** Runs the scheduler of one app, and performs its effects. */
 export interface AppJobs {
   observe(app: AppState, host: JobHost): void
+  /** Starts a job now. Rejects if it is running anywhere, or the voters do not grant the run. */
+  request(job: string): Promise<ManualRun>
   /** Resolves when no run is in progress here and the ledger has every result, or when the signal aborts. */
   untilIdle(signal: AbortSignal): Promise<void>
   stop(): Promise<void>
@@ -48,9 +54,21 @@ export interface AppJobsInit {
   readonly log: Logger
 }
 
+function declined(cause: DeclineCause, app: string, job: string): FleetError {
+  const see = `see "fleetctl jobs ${app}"`
+  if (cause === 'running') return new FleetError('conflict', `${job} of ${app} is already running; ${see}`)
+  return cause === 'no-quorum'
+    ? new FleetError('no-quorum', `the voters did not answer, so ${job} starts only if they got the request; ${see}`)
+    : new FleetError(
+        'conflict',
+        `the host cannot run ${job} now, because it is out of service or ${app} is changing there; try again, or choose another with --node`,
+      )
+}
+
 export function createAppJobs(init: AppJobsInit): AppJobs {
   const { node, layer, tasks, propose, note, clock, random, log } = init
   const started = new Map(tasks.takeRecovered().map(task => [task.run.id, task]))
+  const manual = new Map<number, ManualRun>()
   const machine = createJobScheduler({ node, layer, random, runs: [...started.values()].map(({ run }) => run) })
   const { signal, spawn, stop } = createEffectRunner(input, err => log.error({ err }, 'unexpected error in a job'))
   const timer = createWakeTimer(clock.now, () => input({ type: 'wake' }))
@@ -63,6 +81,7 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
   async function awaitEnd({ run: { job, due, id }, result: ended }: JobTask): Promise<JobInput | undefined> {
     const result = await unlessAborted(ended, signal)
     if (result === undefined) return undefined
+    await manual.get(id)?.end(result)
     const text = `${job} of ${layer} ${describeResult(result)}`
     log[hasSucceeded(result) ? 'info' : 'warn']({ job, ...result, event: 'job-ended' }, text)
     // Audit only pre-deploy commands, because scheduled jobs would crowd everything else out of the audit log.
@@ -92,6 +111,7 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
           const { image, run } = effect
           const obstacle =
             run.job === PRE_DEPLOY ? await init.beforePreDeploy(layer, run.due, signal).catch(toFleetError) : undefined
+          await manual.get(run.id)?.begin()
           if (signal.aborted) return undefined
           const task = tasks.startJob(image, run, obstacle ?? undefined)
           started.set(run.id, task)
@@ -101,7 +121,14 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
       case 'forget': {
         const task = started.get(effect.run.id)
         started.delete(effect.run.id)
+        manual.get(effect.run.id)?.recorded()
+        manual.delete(effect.run.id)
         return spawn(async () => void (await task?.forget()))
+      }
+      case 'decline': {
+        const run = manual.get(effect.id)!
+        manual.delete(effect.id)
+        return run.decline(declined(effect.cause, layer, run.job))
       }
       default:
         return effect satisfies never
@@ -111,6 +138,14 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
   for (const task of started.values()) spawn(() => awaitEnd(task))
   return {
     observe: (app, host) => input({ type: 'situation', app, host }),
+    async request(job) {
+      const [id, run] = [newRunId(random), new ManualRun(job, tasks.jobLog(job))]
+      manual.set(id, run)
+      input({ type: 'request', job, id })
+      await unlessAborted(run.started, signal)
+      if (signal.aborted) throw new FleetError('unavailable', 'fleetd is stopping on the host; try again')
+      return run
+    },
     async untilIdle(until) {
       while (machine.isBusy() && !until.aborted) await pause(POLL_MS, until)
     },

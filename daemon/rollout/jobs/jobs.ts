@@ -1,4 +1,4 @@
-import { isReachable, type RunSettings } from '../../../protocol/index.ts'
+import { capabilitiesOfVoters, FleetError, isReachable, type RunSettings } from '../../../protocol/index.ts'
 import { type AppState, appState, failingLayers, isPlaced, type JobHost } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
@@ -8,6 +8,7 @@ import type { ObservedLedger } from '../layer/init.ts'
 import type { Layer } from '../layer/layer.ts'
 import type { LayerSet } from '../layer/layer-set.ts'
 import { type AppJobs, type AppJobsInit, createAppJobs } from './app-jobs.ts'
+import type { ManualRun } from './manual-run.ts'
 
 /** How long layer changes are batched before the job schedulers are updated, because changes come in bursts. */
 const COALESCE_MS = 20
@@ -28,6 +29,8 @@ const REPORT_TIMEOUT_MS = 5_000
 export interface Jobs {
   /** Call when a layer changes, or when the host goes into or out of service. */
   changed(): void
+  /** Starts one of an app's jobs now. */
+  request(app: string, job: string): Promise<ManualRun>
   /**
    * Stops the runs in progress and reports them to the ledger, so their jobs do not wait for this host once it is gone.
    */
@@ -131,6 +134,17 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService, 
   })
   return {
     changed,
+    async request(app, job) {
+      update()
+      const jobs = apps.get(app)
+      if (jobs === undefined || observed === undefined)
+        throw new FleetError('no-quorum', `the host has not read its group's ledger yet; see "fleetctl doctor"`)
+      // An older voter would take the run for a scheduled one.
+      const old = capabilitiesOfVoters(observed.value.voters, directory).lacking('runsJobsOnRequest')
+      if (old.length === 0) return jobs.request(job)
+      const names = old.map(id => directory.find(id)?.name ?? id).join(', ')
+      throw new FleetError('refused', `the fleetd of voter ${names} is too old to run a job on request; upgrade it`)
+    },
     async endAll() {
       isEnding = true
       update()

@@ -21,6 +21,7 @@ import {
   runFrame,
   runMessages,
   runRequestSchema,
+  type StartType,
 } from '../../../protocol/rollouts/run-session.ts'
 import { loadTls } from '../../base/lazy-tls.ts'
 import { pause } from '../../base/time-limit.ts'
@@ -37,13 +38,14 @@ const START_TIMEOUT_MS = 15_000
 const LINGER_MS = 60_000
 
 /**
- * Validates a signed `fleetctl run` request and starts its command. `caller` is the public key that the client has
- * proved it owns.
+ * Validates a signed order and starts its command. `caller` is the public key that the client has proved it owns. The
+ * task's `stop` is called when the client has gone.
  */
 export type StartCommand = (
   order: Uint8Array,
   caller: PublicKey | undefined,
   terminal: Terminal | undefined,
+  type: StartType,
 ) => Promise<Task & TaskStreams>
 
 /** Validates a signed `fleetctl data` order, and carries it out. */
@@ -51,7 +53,7 @@ export type StartData = (order: Uint8Array, caller: PublicKey | undefined, clien
 
 type Send = (reply: RunReply) => Promise<void>
 
-/** The host's end of one session. A command of `fleetctl run` is stopped when the stream closes. */
+/** The host's end of one session. */
 export async function serveSession(
   stream: Duplex,
   key: KeyPair,
@@ -82,12 +84,12 @@ export async function serveSession(
         const caller = provenKey(first.proof, socket)
         return serveData(client => startData(first.order, caller, client), { key: first.key, requests, send }, closed)
       }
-      if (first?.type !== 'start')
+      if (first === undefined || !('terminal' in first))
         throw new FleetError(
           'corrupt',
           'cannot run the one-off command: the client did not begin the session with a start request',
         )
-      const task = await start(first.order, provenKey(first.proof, socket), first.terminal ?? undefined)
+      const task = await start(first.order, provenKey(first.proof, socket), first.terminal ?? undefined, first.type)
       return converse(task, requests, send, closed)
     }
     const last = await run().catch((error): RunReply => ({ type: 'problem', problem: toProblem(toFleetError(error)) }))

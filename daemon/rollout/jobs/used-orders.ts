@@ -1,5 +1,15 @@
 import * as z from 'zod'
-import { decode, encode, FleetError, fields, LIMITS, type Millis, type Statement } from '../../../protocol/index.ts'
+import {
+  assertNotFromTheFuture,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type Millis,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
 
@@ -17,6 +27,16 @@ const usedSchema = z.object({
  * have been executed.
  */
 export type UseOrder = (order: Pick<Statement<unknown>, 'id' | 'clock'>) => Promise<void>
+
+/** Throws unless the order is valid at this time. `latest` is the latest time that the host has reason to believe. */
+export function assertFresh(order: Statement<{ readonly notAfter: Millis }>, latest: Millis, what: string): void {
+  assertNotFromTheFuture(order, wallClock())
+  if (latest > order.body.notAfter)
+    throw new FleetError(
+      'refused',
+      `cannot ${what}: the signed request expired on ${new Date(order.body.notAfter).toISOString()}; check the clocks, or sign it again`,
+    )
+}
 
 export async function openUsedOrders(
   store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>,

@@ -23,11 +23,15 @@ export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: 
   const names = [...new Set([...Object.keys(jobs), ...(app.jobs ?? []).map(({ name }) => name)])].sort()
   const releaseOf = (generation: number): string | undefined =>
     app.history.find(past => past.generation === generation)?.version
+  const causeOf = (job: string, { due, manual }: JobRun): Partial<JobView['runs'][number]> => {
+    if (job === PRE_DEPLOY) return { generation: due, release: releaseOf(due) }
+    return manual ? { manual } : { scheduled: due as Millis }
+  }
   return names.map(job => {
     const settings = Object.hasOwn(jobs, job) ? jobs[job] : undefined
     const runs = (jobOf(app, job)?.runs ?? []).map(run => ({
       ...runView(run, nameOf),
-      ...(job === PRE_DEPLOY ? { generation: run.due, release: releaseOf(run.due) } : { scheduled: run.due as Millis }),
+      ...causeOf(job, run),
     }))
     if (settings === undefined) return { job, schedule: null, runs, missed: [] }
     const schedule = { cron: settings.schedule, timezone: settings.timezone, next: nextTime(settings, now) ?? null }

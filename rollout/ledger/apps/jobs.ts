@@ -9,7 +9,7 @@ import { advance, giveUpWithoutPause, notInRoster, unstalled, wrongPhase } from 
 import { openRunOf, runOf } from './runs.ts'
 
 // The ledger's rules for jobs. A host starts a run only after it has reserved that run in the ledger, and each
-// scheduled time can be reserved only once (invariant J1).
+// scheduled time can be reserved only once (invariant J1). A manual run is reserved too, so that it overlaps no other.
 
 export const MAX_RUNS = 8
 /** The maximum number of jobs tracked per app: those of the current and the previous release, plus preDeploy. */
@@ -40,6 +40,12 @@ function withUsed(used: Job['used'], due: number): Job['used'] {
   return ranges.toSpliced(at, 2, [ranges[at]![0], ranges[at + 1]![1]])
 }
 
+const withScheduledTime = (job: Job, schedule: string, due: number): Job => ({
+  ...job,
+  ...((job.schedule !== schedule || job.used.length === 0) && { schedule, scheduledFrom: due }),
+  used: withUsed(job.used, due),
+})
+
 /**
  * Stores a job at the end of the app's job list. If the list then exceeds MAX_JOBS, evicts the least recently changed
  * job that is not running.
@@ -55,22 +61,21 @@ export const withoutOldRuns = (app: App): App =>
   app.jobs === undefined ? app : { ...app, jobs: app.jobs.map(job => ({ ...job, runs: job.runs.slice(-1) })) }
 
 export function claim(before: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): AppState | Refusal {
-  const { job: name, due, node, id, timeout, schedule, now } = action
+  const { job: name, due, node, id, timeout, schedule, manual, now } = action
   const job = before.jobs?.find(each => each.name === name)
-  if (isUsed(job, due)) return refuse('unchanged', `a host has already claimed this run of job ${name}`)
+  if (manual ? runOf(before, action) !== undefined : isUsed(job, due))
+    return refuse('unchanged', `a host has already claimed this run of job ${name}`)
   if (job !== undefined && openRunOf(job) !== undefined)
     return refuse('turn', `cannot start job ${name}: its previous run has not finished`)
   if (isWrittenOff(before, node)) return refuse('fenced', WRITTEN_OFF)
   const app = name === PRE_DEPLOY && plan !== undefined ? { ...unstalled(before, plan), progressAt: now } : before
   const refusal = name === PRE_DEPLOY ? refusePreDeploy(app, plan, action) : refuseJob(app, action)
   if (refusal !== undefined) return refusal
-  const run: JobRun = { due, node, id, timeout, since: now, end: null }
+  const run: JobRun = { due, node, id, timeout, since: now, end: null, ...(manual && { manual }) }
+  const known = job ?? { name, schedule: '', scheduledFrom: 0, used: [], runs: [] }
   const next = withJob(app, {
-    ...job,
-    ...(job?.schedule === schedule ? job : { schedule, scheduledFrom: due }),
-    name,
-    used: withUsed(job?.used ?? [], due),
-    runs: [...(job?.runs ?? []), run].slice(-MAX_RUNS),
+    ...(manual ? known : withScheduledTime(known, schedule, due)),
+    runs: [...known.runs, run].slice(-MAX_RUNS),
   })
   return next.jobs!.length > MAX_JOBS
     ? refuse('turn', `cannot start the job: ${app.layer} has too many jobs running`)
@@ -79,7 +84,7 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
 
 function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf<'claim'>): Refusal | undefined {
   const { due, node, seat: rosterId = node, now } = action
-  if (plan?.preDeploy !== true || due !== app.generation)
+  if (plan?.preDeploy !== true || action.manual || due !== app.generation)
     return refuse('stale', `rollout generation ${due} is not waiting for a pre-deploy command`)
   if (!isForward(app.phase)) return wrongPhase(app)
   if (app.waitsFor !== undefined) return refuse('turn', describeWait(app.waitsFor))
@@ -87,11 +92,11 @@ function refusePreDeploy(app: AppState, plan: Plan | undefined, action: ActionOf
   return plan.roster.includes(rosterId) ? undefined : notInRoster(plan)
 }
 
-function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusal | undefined {
+function refuseJob(app: AppState, { due, node, manual, now }: ActionOf<'claim'>): Refusal | undefined {
   const { layer, target, assignment, jobsAfter = 0 } = app
   if (target === null || assignment?.includes(node) === false)
     return refuse('turn', `cannot start the job: the host does not run ${layer}`)
-  if (due <= jobsAfter)
+  if (due <= jobsAfter && !manual)
     return refuse(
       'stale',
       'skipped this run of the job: it may already have run, and a ledger recovery may have lost the record of it',
@@ -109,9 +114,9 @@ function refuseJob(app: AppState, { due, node, now }: ActionOf<'claim'>): Refusa
  * run was lost stays failed.
  */
 export function finish(before: AppState, plan: Plan | undefined, action: ActionOf<'finish'>): AppState | Refusal {
-  const { job: name, due, node, id, outcome, code, now } = action
-  const run = runOf(before, name, due)
-  if (run?.id !== id || run.node !== node)
+  const { job: name, due, node, outcome, code, now } = action
+  const run = runOf(before, action)
+  if (run === undefined)
     return refuse(
       'stale',
       `cannot record the result: the ledger does not show that this host started this run of job ${name}`,

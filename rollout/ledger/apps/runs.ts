@@ -8,14 +8,18 @@ type WithJobs = Pick<App, 'jobs' | 'generation'>
 export const jobOf = ({ jobs }: Pick<App, 'jobs'>, name: string): Job | undefined =>
   jobs?.find(job => job.name === name)
 
-export const runOf = (app: Pick<App, 'jobs'>, name: string, due: number): JobRun | undefined =>
-  jobOf(app, name)?.runs.find(run => run.due === due)
+/** Finds the run that a claim made. A manual run may have the same `due` as a scheduled one. */
+export const runOf = (
+  app: Pick<App, 'jobs'>,
+  { job, due, id, node }: Pick<JobRun, 'due' | 'id' | 'node'> & { readonly job: string },
+): JobRun | undefined => jobOf(app, job)?.runs.find(run => run.due === due && run.id === id && run.node === node)
 
 /** Returns the job's run in progress, if any. Only the newest run can be in progress. */
 export const openRunOf = ({ runs }: Job): JobRun | undefined => (runs.at(-1)?.end === null ? runs.at(-1) : undefined)
 
 /** The run of the pre-deploy command for the app's current rollout. */
-export const preDeployOf = (app: WithJobs): JobRun | undefined => runOf(app, PRE_DEPLOY, app.generation)
+export const preDeployOf = (app: WithJobs): JobRun | undefined =>
+  jobOf(app, PRE_DEPLOY)?.runs.find(({ due }) => due === app.generation)
 
 export const isPreDeploying = (app: WithJobs): boolean => preDeployOf(app)?.end === null
 

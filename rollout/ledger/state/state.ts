@@ -165,8 +165,11 @@ export interface Reason {
 export interface JobRun {
   /**
    * The run's scheduled time. A pre-deploy command has no schedule, and uses its rollout's generation number instead.
+   * For a manual run, it is the time of the request.
    */
   readonly due: number
+  /** Set if an operator asked for the run. It stands for no scheduled time. */
+  readonly manual?: true | undefined
   readonly node: NodeId
   /** A random id that the host sent when it asked to start this run, so that it can recognise the run as its own. */
   readonly id: number

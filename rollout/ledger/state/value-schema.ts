@@ -156,6 +156,7 @@ const reason = z.looseObject({
 export const schedule = z.string().max(200)
 const jobRun = z.looseObject({
   due: count,
+  manual: z.literal(true).optional(),
   node,
   id: count,
   timeout: count,

@@ -239,7 +239,13 @@ export type LedgerAction =
       readonly ms: number
     }
   /** The node claims a job run. Refused if that run was already claimed, or another run of the job is in progress. */
-  | (OfRun & InRoster & { readonly type: 'claim'; readonly timeout: number; readonly schedule: string })
+  | (OfRun &
+      InRoster & {
+        readonly type: 'claim'
+        readonly timeout: number
+        readonly schedule: string
+        readonly manual?: true | undefined
+      })
   /** Records the end of a job run. Proposed by the run's host, or by a voter if that host is gone. */
   | (OfRun & RunResult & { readonly type: 'finish' })
   /** Operator commands. */

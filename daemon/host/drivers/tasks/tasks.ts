@@ -49,8 +49,8 @@ export interface TaskSource {
   instance(image: Digest, command: RunSettings['command']): Promise<ProgramInstance>
   oneOff(runtime: TaskRecord['runtime'], id: string, directory: string, isMain?: boolean): OneOff
   /** The instance that serves, if its program is running. */
-  running?(): ProgramInstance | undefined
-  exec?(runtime: TaskRecord['runtime'], id: string, colour: Colour): OneOff
+  running(): ProgramInstance | undefined
+  exec(runtime: TaskRecord['runtime'], id: string, colour: Colour): OneOff
 }
 
 export interface Task {
@@ -143,7 +143,7 @@ export class Tasks {
 
   /** Like `attach`, but in the running instance, with the variables and secrets that it was started with. */
   async exec(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
-    const running = this.source.running!()
+    const running = this.source.running()
     if (running?.image !== image)
       throw new FleetError(
         'conflict',
@@ -214,7 +214,7 @@ export class Tasks {
   private oneOffOf(id: string, { runtime, inside }: Pick<TaskRecord, 'runtime' | 'inside'>, isMain = false): OneOff {
     return inside === undefined
       ? this.source.oneOff(runtime, id, join(this.root, id), isMain)
-      : this.source.exec!(runtime, id, inside)
+      : this.source.exec(runtime, id, inside)
   }
 
   private async beginAttached(command: string[], request: Request): Promise<Task & TaskStreams> {

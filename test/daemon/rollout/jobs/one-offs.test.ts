@@ -24,6 +24,7 @@ async function host() {
       trust: { demand: () => ({ fleet: home.id, policy: { ...home.authority.policy, deployers } }) },
       documents: { onPolicyChange },
       audit: { note: vi.fn() },
+      network: { self },
       labels: () => ({ group: 'web' }),
       latest: () => NOW,
     } as never,
@@ -43,7 +44,7 @@ async function host() {
   const order = sign(RUN_ORDER, home.id, millis(Date.now()), body, [deployer])
   return {
     task,
-    run: () => start(order.bytes, deployer.publicKey, undefined),
+    run: () => start(order.bytes, deployer.publicKey, undefined, 'start'),
     setDeployers(next: Deployer[]) {
       deployers = next
       for (const [listener] of onPolicyChange.mock.calls) listener()
