@@ -15,7 +15,7 @@ import { DEFAULT_STOP } from '../process/stop-order.ts'
 import type { ProgramHost, ProgramInstance, Runtime, Variables } from '../runtime.ts'
 import { VariableFollower } from '../variables/follower.ts'
 import { expandRun, type Workload } from '../workload.ts'
-import { COMPLETED, type Outcomes } from './outcomes.ts'
+import { COMPLETED, type Outcomes, STOPPED } from './outcomes.ts'
 import type { Workloads } from './workloads.ts'
 
 const RESOLVE_RETRY_MS = 15_000
@@ -165,10 +165,10 @@ export class Instance implements MonitoredProgram {
     const spec = this.spec()
     if (spec === undefined) this.monitor.update()
     else await this.program.start(spec)
-    // The run of a one-shot app may have left data, which no start has looked for.
+    // A one-shot or stopped app may have data, which no start has looked for.
     const { workloads, context, data } = this.layer
     const workload = this.workload()
-    if (workload?.run.oneShot && this.place()?.slot === context.slots.current().slot)
+    if ((workload?.run.oneShot || workload?.run.stopped) && this.place()?.slot === context.slots.current().slot)
       await data.watch(workloads.runtimes.of(workload)?.hostVolumes?.(workload) ?? [])
   }
 
@@ -371,7 +371,8 @@ export class Instance implements MonitoredProgram {
 
   private endingPolicy(image: Digest, run: RunSettings, runtime: Runtime): EndingPolicy | undefined {
     const { outcomes, init } = this.layer
-    const { oneShot, restart = 'always' } = run
+    const { oneShot, stopped, restart = 'always' } = run
+    if (stopped !== undefined) return { outcome: () => STOPPED, exited: async () => STOPPED }
     if (restart === 'always' && oneShot === undefined) return undefined
     return {
       // A host takes a one-shot release only after its command has succeeded, as the deploy's pre-deploy command.
