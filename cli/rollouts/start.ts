@@ -9,6 +9,7 @@ import {
   parseWindow,
   type RolloutDraft,
 } from '../../protocol/index.ts'
+import { windowWarnings } from '../../protocol/time/warnings.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes/find.ts'
 import { plain } from '../output/text.ts'
@@ -55,6 +56,10 @@ export async function rolloutStart(context: Context, flags: RolloutStartOptions)
 
   await requireQuorum(context, group)
   const drafted = await draftPlan(context, authority, { ...options, layer, image, group })
+  printWarnings(
+    context,
+    drafted.plan.windows.flatMap(window => windowWarnings(window, Date.now())),
+  )
   await refusePreDeployOnOldDaemon(context, drafted.plan)
   if (operator === undefined) {
     const { plan, draft, adjusted } = drafted

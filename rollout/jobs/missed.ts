@@ -1,7 +1,8 @@
 import { type Millis, nextTime, type Schedule, timesBetween } from '../../protocol/index.ts'
+import { isStopped } from '../ledger/apps/history.ts'
 import { jobOf } from '../ledger/apps/runs.ts'
 import type { AppState } from '../ledger/state/value.ts'
-import { deployedAt, MAX_LATE_MS, scheduleText } from './next-claim.ts'
+import { deployedAt, MAX_LATE_MS, resumedAt, scheduleText } from './next-claim.ts'
 
 /** The maximum number of consecutive missed runs that are counted. */
 const MAX_COUNT = 100
@@ -16,6 +17,7 @@ export interface MissedTimes {
 
 /** Returns the scheduled times that a job has missed since its oldest run in the ledger, oldest first. */
 export function missedTimes(app: AppState, name: string, schedule: Schedule, now: Millis): MissedTimes[] {
+  if (isStopped(app)) return []
   const job = jobOf(app, name)
   const isSame = job?.schedule === scheduleText(schedule)
   const runs = isSame ? job.runs.filter(({ due, manual }) => !manual && due >= job.scheduledFrom) : []
@@ -28,9 +30,13 @@ export function missedTimes(app: AppState, name: string, schedule: Schedule, now
   // MAX_LATE_MS late, or came due while the previous run was in progress.
   const pending = [...timesBetween(schedule, Math.max(now - MAX_LATE_MS, last?.end?.at ?? 0), now)].at(-1)
   const until = pending === undefined || last?.end === null ? now : pending - 1
+  const resumed = resumedAt(app)
   return starts
     .sort((a, b) => a - b)
-    .flatMap((after, at) => rangeOf(schedule, after, at + 1 < starts.length ? starts[at + 1]! - 1 : until) ?? [])
+    .flatMap(
+      (after, at) =>
+        rangeOf(schedule, Math.max(after, resumed), at + 1 < starts.length ? starts[at + 1]! - 1 : until) ?? [],
+    )
 }
 
 function rangeOf(schedule: Schedule, after: number, until: number): MissedTimes | undefined {

@@ -1,5 +1,6 @@
 import {
   type Digest,
+  isStop,
   type Millis,
   type NodeId,
   nextTime,
@@ -7,6 +8,7 @@ import {
   type Schedule,
   timesBetween,
 } from '../../protocol/index.ts'
+import { isStopped } from '../ledger/apps/history.ts'
 import { isUsed } from '../ledger/apps/jobs.ts'
 import { jobOf, openRunOf } from '../ledger/apps/runs.ts'
 import { activePhase } from '../ledger/rules/stages.ts'
@@ -66,13 +68,19 @@ export function claimFor(app: AppState, host: JobHost, job: string, due: number)
     return app.phase === 'paused' && app.reason.code !== 'stalled' ? undefined : { ...rest, job, due, schedule: '' }
   }
   const settings = Object.hasOwn(host.jobs, job) ? host.jobs[job] : undefined
-  if (settings === undefined || host.image === null || !runsCurrentRelease(app, host.image)) return undefined
+  if (settings === undefined || host.image === null || !runsCurrentRelease(app, host.image) || isStopped(app))
+    return undefined
   return { job, due, image: host.image, timeout: settings.timeout, schedule: scheduleText(settings) }
 }
 
 /** Returns the start time of the image's latest rollout, or 0 if the history has none. */
 export const deployedAt = ({ history }: AppState, image: Digest | null): number =>
   history.findLast(past => past.image === image)?.since ?? 0
+
+/** Returns when the app was last started after `fleetctl stop`, or 0. No job was due while it was stopped. */
+export function resumedAt({ history }: AppState): number {
+  return history.findLast((_, at) => isStop(history[at - 1]?.version ?? null))?.since ?? 0
+}
 
 /** Returns the job's latest scheduled time for which this host could still ask the ledger to start a run. */
 function dueTime(app: AppState, host: JobHost, name: string, now: Millis): number | undefined {
@@ -81,7 +89,7 @@ function dueTime(app: AppState, host: JobHost, name: string, now: Millis): numbe
   // Skip scheduled times from before a new job was deployed, and those that fell within its last scheduled run. A time
   // that fell within a manual run has only had to wait.
   const last = job?.runs.findLast(({ manual }) => !manual)
-  const since = last === undefined ? deployedAt(app, host.image) : (last.end?.at ?? 0)
+  const since = Math.max(resumedAt(app), last === undefined ? deployedAt(app, host.image) : (last.end?.at ?? 0))
   const after = Math.max(now - MAX_LATE_MS, app.jobsAfter ?? 0, since > now ? 0 : since)
   return [...timesBetween(host.jobs[name]!, after, now - host.delayOf(name))].at(-1)
 }

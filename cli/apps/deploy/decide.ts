@@ -4,6 +4,7 @@ import { type AppView, FleetError } from '../../../protocol/index.ts'
 import { plural, size } from '../../output/text.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import { fileChangeLines } from '../file/mounted-files.ts'
+import { nextTimeLines } from '../jobs/schedules.ts'
 import { hostsThatStop, isPlacedAs, placementLine, selectorLabel } from '../operate/placement.ts'
 import type { ChangeSet, Operation, Output, Refusal } from './change-set.ts'
 import { changesBetween, describeChange, isDerived } from './changes.ts'
@@ -160,7 +161,11 @@ function withRollout(facts: Facts, rolloutOptions: RolloutStartOptions, readines
   const isLocal = rolloutOptions.coordination === 'local'
   const count = plural((isLocal ? hosts : takingPart(hosts)).length, 'host')
   const doing = rolloutOptions.sign === undefined ? 'deploying' : 'planning to deploy'
-  const lines = [`${doing} ${labelOf(manifest)} to ${count} of group ${group}`, ...placementLines(facts)]
+  const lines = [
+    `${doing} ${labelOf(manifest)} to ${count} of group ${group}`,
+    ...placementLines(facts),
+    ...nextTimeLines(facts),
+  ]
   const rollout = {
     action: facts.file.run.oneShot === undefined ? 'deploy' : 'run',
     group,
@@ -223,6 +228,7 @@ function differencesOf(facts: Facts, { hosts, uploadBytes = facts.manifest.size 
       ...fileChangeLines(fileChanges).map(line => `  ${line}`),
       `settings:${changes.length === 0 ? ' unchanged' : ''}`,
       ...changes.map(change => `  ${describeChange(change)}`),
+      ...nextTimeLines(facts),
     ],
   }
 }

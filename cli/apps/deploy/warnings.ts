@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import { type Release, settings } from '../../../protocol/index.ts'
 import type { RolloutStartOptions } from '../../rollouts/start.ts'
 import type { DeployFile } from '../file/file.ts'
+import { timeWarnings } from '../jobs/schedules.ts'
 import { USE_PLACEMENT } from '../status/misplaced.ts'
 import { areDevicesWithSomeOffline } from './devices.ts'
 import type { Facts } from './facts.ts'
@@ -14,6 +15,7 @@ export const releaseWarnings = (facts: Facts): string[] => [
   ...droppedVolumes(facts.running?.release, facts.release),
   ...sharedServices(facts),
   ...renamedByStack(facts),
+  ...timeWarnings(facts),
 ]
 
 const renamedByStack = ({ unstacked, release }: Facts): string[] =>

@@ -20,6 +20,7 @@ import {
   type Statement,
   type StatementKind,
   sign,
+  stoppedIn,
 } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { plain } from '../../output/text.ts'
@@ -44,6 +45,7 @@ export interface Verb<Order extends CommandOrder> {
   readonly name: string
   readonly kind: StatementKind<Order>
   readonly needs: Capability
+  readonly worksWhileStopped: boolean
   /** Says what the order runs in `release`, on `host`. Throws if the release cannot run it. */
   describe(order: Order, release: Manifest, host: string): string
   send(key: KeyPair, order: Statement<Order>): Promise<RunResult>
@@ -82,6 +84,8 @@ export async function signAndSend<Order extends CommandOrder>(
     )
   const manifest = await releaseOf(context, order.body)
   assertMaySignRun(policy, key.publicKey, order.body, manifest)
+  if (!verb.worksWhileStopped && stoppedIn(manifest) !== undefined)
+    throw new FleetError('conflict', `${order.body.app} is stopped; start it with "fleetctl start ${order.body.app}"`)
   const summary = verb.describe(
     order.body,
     manifest,

@@ -18,6 +18,7 @@ export async function runJob(
     name: 'jobs run',
     kind: JOB_ORDER,
     needs: 'runsJobsOnRequest',
+    worksWhileStopped: false,
     describe,
     send: (key, order) => jobSession(context, key, order),
   }

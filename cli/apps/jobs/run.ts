@@ -25,6 +25,7 @@ export const oneOffCommand =
       name,
       kind,
       needs,
+      worksWhileStopped: name === 'run',
       describe: (order, release, host) =>
         `${plain(`run in ${place}${release.name}:${release.version}`)} on ${host}: ${printableJson(order.command)}`,
       send: (key, order) => runSession(context, key, order, tty, type),

@@ -1,8 +1,10 @@
 // Describes the changes of a stack deploy, for people and as JSON.
+
 import type { ChangeSet, Output } from '../deploy/change-set.ts'
 import { listed } from '../deploy/preflight.ts'
 import { digestOf } from '../deploy/release.ts'
 import type { Rollout } from '../deploy/roll-out.ts'
+import { nextTimeLines } from '../jobs/schedules.ts'
 import { serviceOf } from './find.ts'
 import type { ServiceFacts, StackFacts } from './gather.ts'
 import type { Step } from './steps.ts'
@@ -58,10 +60,11 @@ export function describe(
     ...services.flatMap(each => each.lines),
     ...rest,
   ]
+  const jobs = decided.flatMap(({ name, facts }) => nextTimeLines(facts).map(line => `${name}: ${line}`))
   const changing = steps.length === 0 ? '' : `: ${names(steps.map(({ rollout }) => rollout.layer))}`
   return {
     summary: { json, lines },
-    heading: { json, lines: [`deploying stack ${stack} to group ${group}${changing}`, ...rest] },
+    heading: { json, lines: [`deploying stack ${stack} to group ${group}${changing}`, ...rest, ...jobs] },
   }
 }
 

@@ -76,7 +76,8 @@ export function createJobs(node: NodeContext, { layers, ledger, isOutOfService, 
     isAvailable: boolean,
   ): JobHost {
     const { digest: image } = layer.status()
-    const current = image === null ? undefined : tasks.settingsOf(image)
+    const installed = image === null ? undefined : tasks.settingsOf(image)
+    const current = installed?.stopped === undefined ? installed : undefined
     const timeoutOf = ({ stopTimeout }: RunSettings, { timeout }: { timeout: number }): number => timeout + stopTimeout
     const jobs = Object.entries(current?.jobs ?? {}).map(
       ([name, job]) => [name, { ...job, timeout: timeoutOf(current!, job) }] as const,

@@ -7,7 +7,7 @@ import {
   PRE_DEPLOY,
   type RunSettings,
 } from '../../../protocol/index.ts'
-import { type AppState, type JobRun, jobOf, missedTimes } from '../../../rollout/index.ts'
+import { type AppState, isStopped, type JobRun, jobOf, missedTimes } from '../../../rollout/index.ts'
 
 type NameOf = (node: NodeId) => string
 
@@ -34,7 +34,8 @@ export function jobViews(app: AppState, jobs: RunSettings['jobs'] = {}, nameOf: 
       ...causeOf(job, run),
     }))
     if (settings === undefined) return { job, schedule: null, runs, missed: [] }
-    const schedule = { cron: settings.schedule, timezone: settings.timezone, next: nextTime(settings, now) ?? null }
+    const next = isStopped(app) ? undefined : nextTime(settings, now)
+    const schedule = { cron: settings.schedule, timezone: settings.timezone, next: next ?? null }
     return { job, schedule, runs, missed: missedTimes(app, job, settings, now) }
   })
 }
