@@ -283,6 +283,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     consents,
     isolation,
     data,
+    jobs,
     manifestOf,
     redact: secrets.redact,
   })

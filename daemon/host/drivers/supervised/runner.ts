@@ -147,8 +147,8 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.init.host.secrets.resolve(workload.secrets, signal)
     await assertForwardsAreFree(expandRun(workload.run, await this.init.host.variables()), this.instances.current.run())
     // fleetd 0.3 would run the saved settings without understanding them.
-    const { usesFleetPort, order, network } = workload.run
-    if ((usesFleetPort ?? order ?? network) !== undefined || settings.hasNewerOptions(workload.run))
+    const { usesFleetPort, order, network, stopped } = workload.run
+    if ((usesFleetPort ?? order ?? network ?? stopped) !== undefined || settings.hasNewerOptions(workload.run))
       await this.init.host.forbidDowngrade?.()
     // The second instance of an earlier update may still be stopping, in the slot that is about to be filled.
     if (this.instances.all.length > 1) await context.inTurn(() => this.instances.end(signal))
