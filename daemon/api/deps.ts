@@ -101,7 +101,7 @@ export interface HostDeps {
   readonly promises: HostPromises
   readonly secrets: Secrets
   readonly logs: Logs
-  readonly usage: Pick<Usage, 'ask' | 'current'>
+  readonly usage: Pick<Usage, 'ask' | 'current' | 'disks'>
   readonly oneOffs: OneOffs
   readonly data: Pick<AppData, 'list' | 'verifyCopies' | 'statuses'>
   readonly privateNames?: PrivateNames | undefined

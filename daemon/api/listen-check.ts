@@ -31,13 +31,15 @@ export async function assertCanListen(node: Deps): Promise<void> {
 }
 
 export async function assertCredentialFiles(config: Deps['config']): Promise<void> {
-  const { apiTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile, init, operatorKey } = config
+  const { apiTokenFile, metricsTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile, init, operatorKey } =
+    config
   // --init creates a missing key file, so a key passed in place of a path would end up as the file's name.
   if (init && mayBeKey(operatorKey) && !existsSync(operatorKey))
     throw new FleetError('bad-input', notAFile('--operator-key', 'key'))
-  const guarded = tcpAddresses(config.api ?? []).length > 0 && apiTokenFile !== undefined
+  const guarded = tcpAddresses(config.api ?? []).length > 0 && (apiTokenFile ?? metricsTokenFile) !== undefined
   if (guarded) {
     await assertReadable(apiTokenFile, '--api-token-file', 'token')
+    await assertReadable(metricsTokenFile, '--metrics-token-file', 'token')
     await assertReadable(apiCertFile, '--api-cert-file', 'key')
     await assertReadable(apiKeyFile, '--api-key-file', 'key')
   }

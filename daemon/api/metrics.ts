@@ -11,6 +11,7 @@ import {
 import { isOver } from '../../rollout/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
 import { nextTurn } from '../base/turns.ts'
+import { registerAppMetrics } from './app-metrics.ts'
 import type { ServerDeps } from './deps.ts'
 
 const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
@@ -257,6 +258,7 @@ export function createMetrics(deps: ServerDeps, gc: Pick<PeriodicGc, 'collection
     "1 while the app's snapshots are overdue, have too few copies or are behind offsite, else 0.",
     ({ problem }) => Number(problem !== undefined),
   )
+  registerAppMetrics(registry, deps)
   const handlers = host.handlers.stats
   counter('fleet_handlers_started_total', 'Event handler runs started.', () => handlers().started)
   counter('fleet_handlers_failed_total', 'Event handler runs that failed or timed out.', () => handlers().failed)

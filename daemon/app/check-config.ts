@@ -1,7 +1,6 @@
 import { accessSync, constants, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
-  bearerIn,
   certify,
   createFleetGenesis,
   FEATURES,
@@ -18,6 +17,7 @@ import {
   toFleetError,
   tokenIn,
 } from '../../protocol/index.ts'
+import { readTokens } from '../api/http/access.ts'
 import { givenIdentity } from '../api/http/identity.ts'
 import { isUnix } from '../api/http/listen.ts'
 import { assertCredentialFiles } from '../api/listen-check.ts'
@@ -81,15 +81,21 @@ function assertDirectory(path: string): void {
 }
 
 function credentialChecks(config: Config): Check[] {
-  const { apiTokenFile, apiCertFile: certFile, apiKeyFile: keyFile, serfRpc, serfRpcAuthFile } = config
+  const {
+    apiTokenFile,
+    metricsTokenFile,
+    apiCertFile: certFile,
+    apiKeyFile: keyFile,
+    serfRpc,
+    serfRpcAuthFile,
+  } = config
   const none = { ...config, init: false, api: [], serfRpc: undefined }
   // Run `assertCredentialFiles` before reading a file. If the user passed a secret instead of a path, that function's
   // error omits the secret, whereas a read error would print it.
   const check = (part: Partial<Config>, read: Check) => () => assertCredentialFiles({ ...none, ...part }).then(read)
   const checks: Check[] = []
-  if (apiTokenFile !== undefined && !config.api.every(isUnix)) {
-    const use = 'clients of the API'
-    checks.push(check({ api: config.api }, async () => bearerIn(await readTokenFile(apiTokenFile, use), use)))
+  if ((apiTokenFile ?? metricsTokenFile) !== undefined && !config.api.every(isUnix)) {
+    checks.push(check({ api: config.api }, () => readTokens(config)))
     if (certFile !== undefined && keyFile !== undefined)
       checks.push(check({ api: config.api }, () => givenIdentity({ certFile, keyFile })))
   }

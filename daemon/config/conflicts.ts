@@ -12,13 +12,17 @@ export const conflictsIn = (config: Config): string[] => [
 const EXPOSED = 'can be reached from other hosts without authentication, which gives them full control of this daemon'
 
 function* accessConflicts(config: Config): Generator<string> {
-  const open = config.apiTokenFile === undefined && config.api.find(text => !isUnix(text) && !isLoopback(text))
+  const hasToken = (config.apiTokenFile ?? config.metricsTokenFile) !== undefined
+  const open = !hasToken && config.api.find(text => !isUnix(text) && !isLoopback(text))
   if (open)
     yield `api: ${open} ${EXPOSED}; use loopback or unix:PATH, or enable token authentication and TLS with --api-token-file FILE (create it with: (umask 077; openssl rand -hex 32 > FILE))`
+  if (config.metricsTokenFile !== undefined && config.api.every(isUnix))
+    yield 'metricsTokenFile needs a TCP address to scrape; add one to "api" beside the socket, such as 0.0.0.0:7981'
+  if (config.metricsTokenFile !== undefined && config.apiTokenFile === undefined && !config.api.some(isUnix))
+    yield 'api: with only metricsTokenFile, fleetctl could use none of these addresses; add unix:PATH, or set apiTokenFile too'
   if ((config.apiCertFile === undefined) !== (config.apiKeyFile === undefined))
     yield 'apiCertFile and apiKeyFile must be set together; set neither to have them generated'
-  if (config.apiCertFile !== undefined && config.apiTokenFile === undefined)
-    yield 'apiCertFile requires a token; set one with --api-token-file'
+  if (config.apiCertFile !== undefined && !hasToken) yield 'apiCertFile requires a token; set one with --api-token-file'
   if (config.serfRpc !== undefined && !(config.serfRpcAuthFile ?? config.serfRpcAuth) && !isLoopback(config.serfRpc))
     yield `serfRpc: ${config.serfRpc} ${EXPOSED}; set a token with --serf-rpc-auth-file, or use loopback`
 }

@@ -151,11 +151,15 @@ const FLAGS: Readonly<Record<string, Readonly<Record<string, Pick<Option, 'kind'
   'Servers and logging': {
     '--api <addr>': {
       kind: 'list',
-      help: 'Serve the API that fleetctl uses on unix:PATH or HOST:PORT; a non-loopback address requires --api-token-file (repeatable; default: unix:DATA_DIR/fleetd.sock)',
+      help: 'Serve the API that fleetctl uses on unix:PATH or HOST:PORT; a non-loopback address requires --api-token-file or --metrics-token-file (repeatable; default: unix:DATA_DIR/fleetd.sock)',
     },
     '--api-token-file <file>': {
       kind: 'text',
       help: 'Require the token in this file (mode 0600) on every --api HOST:PORT address, and serve those over TLS, even on loopback',
+    },
+    '--metrics-token-file <file>': {
+      kind: 'text',
+      help: 'Like --api-token-file, but the token in this file opens only GET /metrics',
     },
     '--api-cert-file <file>': {
       kind: 'text',

@@ -191,6 +191,7 @@ export const configSchema = z.strictObject({
   handlerConcurrency: z.number().int().min(1).max(64).default(8),
   api: z.array(apiAddress).min(1).max(16).optional(),
   apiTokenFile: z.string().min(1).optional(),
+  metricsTokenFile: z.string().min(1).optional(),
   apiCertFile: z.string().min(1).optional(),
   apiKeyFile: z.string().min(1).optional(),
   web: webAddress.optional(),
@@ -221,7 +222,7 @@ export const configSchema = z.strictObject({
 /** The configuration after flags, environment variables and files have been merged. */
 export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
   /**
-   * The API's listen addresses (at least one), each `unix:PATH` or `HOST:PORT`. TCP addresses use TLS if `apiTokenFile`
+   * The API's listen addresses (at least one), each `unix:PATH` or `HOST:PORT`. TCP addresses use TLS if a token file
    * is set, and must be loopback addresses otherwise.
    */
   readonly api: readonly string[]

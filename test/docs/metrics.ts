@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { parse } from 'yaml'
 
 const DOCS = resolve(import.meta.dirname, '../../docs')
 
@@ -27,4 +28,16 @@ export function dashboardExpressions(): { panel: string; expr: string }[] {
     panels: { title: string; targets: { expr: string }[] }[]
   }
   return panels.flatMap(({ title, targets }) => targets.map(({ expr }) => ({ panel: title, expr })))
+}
+
+export const RULES_FILE = resolve(DOCS, '../packaging/debian/share/prometheus-rules.yml')
+
+/** Returns the shipped alert rules, each with fleetd's metrics that it names. */
+export function alertRules(): { alert: string; metrics: string[] }[] {
+  const { groups } = parse(readFileSync(RULES_FILE, 'utf8')) as {
+    groups: { rules: { alert: string; expr: string }[] }[]
+  }
+  return groups.flatMap(({ rules }) =>
+    rules.map(({ alert, expr }) => ({ alert, metrics: expr.match(/\bfleet_\w+/g) ?? [] })),
+  )
 }

@@ -61,8 +61,8 @@ test('exports exactly the documented metrics', async () => {
       expect([...labels.matchAll(/(\w+)="/g)].map(([, label]) => label).sort(), name).toEqual([...metric.labels].sort())
       expect(Number(value), name).not.toBeNaN()
     }
-    // These need a rollout, or an app with snapshots.
-    if (!/^fleet_(rollout|snapshot)_/.test(name)) expect(samples.length, name).toBeGreaterThan(0)
+    // These need a rollout or an app.
+    if (!/^fleet_(rollout|snapshot|app|job|certificate)_/.test(name)) expect(samples.length, name).toBeGreaterThan(0)
   }
   expect(body).toContain('fleet_members{status="alive"} ')
 })

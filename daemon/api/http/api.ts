@@ -158,7 +158,8 @@ function guarded(access: Access, { log, deployers }: ApiInit): ListenerKind {
     create: () => loadHttps().createServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT_MS }),
     admit(request) {
       assertNotFromAPage(request, hostRule)
-      if (offersKey(request)) return deployerOf(request, deployers)
+      // A port that was opened for metrics alone stays closed to deployers.
+      if (offersKey(request) && access.token !== undefined) return deployerOf(request, deployers)
       check(request)
       return undefined
     },

@@ -16,10 +16,9 @@ const MAX_CLIENTS = 1_024
  * stop guessing, a client that has sent too many wrong tokens gets `too-many` even for the right token.
  */
 export function createTokenCheck(
-  { token, now }: Omit<Access, 'identity'>,
+  { token, metricsToken, now }: Omit<Access, 'identity'>,
   log: Logger,
 ): (request: IncomingMessage) => void {
-  const expected = hash(token)
   const wrong = new Map<string, TokenBucket>()
 
   const recordWrongToken = (asker: string, bucket: TokenBucket): void => {
@@ -43,13 +42,25 @@ export function createTokenCheck(
     if (shown === undefined)
       throw new FleetError(
         'unauthenticated',
-        'this API address requires a token: send it as "Authorization: Bearer TOKEN", or run fleetctl with --api-token-file FILE',
+        token === undefined
+          ? 'this address serves only GET /metrics, with "Authorization: Bearer TOKEN"; the rest of the API needs a daemon with --api-token-file'
+          : 'this API address requires a token: send it as "Authorization: Bearer TOKEN", or run fleetctl with --api-token-file FILE',
       )
-    // Compare hashes, which have equal length, so that timing reveals nothing about the token.
-    if (timingSafeEqual(hash(shown), expected)) return
+    if (matches(shown, token)) return
+    if (matches(shown, metricsToken)) return assertIsScrape(request)
     recordWrongToken(asker, bucket)
-    throw new FleetError('unauthenticated', "the token is wrong; use the one in the daemon's --api-token-file")
+    const flag = token === undefined ? '--metrics-token-file' : '--api-token-file'
+    throw new FleetError('unauthenticated', `the token is wrong; use the one in the daemon's ${flag}`)
   }
 }
+
+function assertIsScrape({ method, url = '' }: IncomingMessage): void {
+  if (method !== 'GET' || url.split('?')[0] !== '/metrics')
+    throw new FleetError('unauthorized', "this token opens only GET /metrics; use the daemon's --api-token-file")
+}
+
+/** Compares hashes, which have equal length, so that timing reveals nothing about the token. */
+const matches = (shown: string, token: string | undefined): boolean =>
+  token !== undefined && timingSafeEqual(hash(shown), hash(token))
 
 const hash = (text: string): Buffer => createHash('sha256').update(text).digest()

@@ -3,6 +3,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import {
   type AppUsage,
+  type DiskUsage,
   fields,
   LIMITS,
   type NodeId,
@@ -35,6 +36,7 @@ export interface Usage {
   ask(node: NodeId, question: UsageQuestion, signal: AbortSignal): Promise<UsageReport>
   /** This host's figures for a scrape. Unlike `ask`, it never waits for a rate or a size. */
   current(): Promise<UsageReport>
+  disks(): Promise<DiskUsage[]>
   start(): void
   stop(): Promise<void>
 }
@@ -52,7 +54,7 @@ export class HostUsage implements Usage {
   private readonly stopping = new AbortController()
   private readonly sampler: Sampler
   private readonly sizes: DataSizes
-  private readonly disks = new Disks()
+  private readonly space = new Disks()
   private last: { readonly atMs: number; readonly apps: readonly SampledApp[] } | undefined
   private timer: NodeJS.Timeout | undefined
 
@@ -71,6 +73,10 @@ export class HostUsage implements Usage {
     const apps = await this.recent()
     void this.measureData(apps, PACES.unwatched)
     return this.report(apps, false)
+  }
+
+  async disks(): Promise<DiskUsage[]> {
+    return this.space.of([await resolved(this.init.dataDir), ...this.sizes.realPaths()])
   }
 
   start(): void {
@@ -145,7 +151,7 @@ export class HostUsage implements Usage {
     return {
       cores: availableParallelism(),
       memoryBytes: totalmem(),
-      disks: await this.disks.of([await resolved(this.init.dataDir), ...this.sizes.realPaths()]),
+      disks: await this.disks(),
       apps: apps.map(usageOf).sort((a, b) => a.app.localeCompare(b.app)),
     }
   }

@@ -40,6 +40,8 @@ const STATES = defineRpc('domain-states', {
 export interface IngressRunner {
   /** Asks a host whether its Caddy can serve these routes. */
   states(node: NodeId, routes: readonly Asked[], signal: AbortSignal): Promise<readonly CertificateState[]>
+  /** When each certificate that this host has ends. */
+  expiries(): { readonly app: string; readonly name: string; readonly at: number }[]
   /** Call when a ledger has changed. */
   changed(): void
   start(): void
@@ -107,6 +109,13 @@ class Runner implements IngressRunner {
     return node === network.self
       ? this.ownStates(routes)
       : STATES.call(network, node, [...routes], timeLimit(TIMEOUT_MS, signal))
+  }
+
+  expiries(): ReturnType<IngressRunner['expiries']> {
+    return [...this.holdings].flatMap(([name, { expires }]) => {
+      const apps = new Set(this.routes.flatMap(route => (route.name === name ? route.app : [])))
+      return expires === null ? [] : [...apps].map(app => ({ app, name, at: expires }))
+    })
   }
 
   start(): void {

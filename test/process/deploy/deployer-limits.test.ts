@@ -128,7 +128,7 @@ const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
 describe('a deployer key over TLS', () => {
   test('denies a deployer key access to every API route that is not needed for deploying', async () => {
     const needed =
-      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|(rollouts|logs|jobs|manifests|secrets|stacks|data).*)$|uploads|^POST \/v1\/((rollouts|secrets|stacks|data).*|orders|images\/:ref\/(endorsement|fetch|spare))$/
+      /^GET \/v1\/(info|version|members|policy|apps|usage|images(\/:ref)?|(rollouts|logs|jobs|manifests|secrets|stacks|data).*)$|uploads|^POST \/v1\/((rollouts|secrets|stacks|data).*|orders|images\/:ref\/(endorsement|fetch|spare))$/
     const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
     expect(others).toContain('POST /v1/images/build')
     const params = new Proxy({}, { get: () => 'web' })
@@ -150,11 +150,15 @@ describe('a deployer key over TLS', () => {
       () => remote.call('GET /v1/data/:group', { params: { group: 'db' }, query: {} }),
       () => remote.stream('POST /v1/data/:group/:app/verify', { params: { ...web, app: 'billing' } }, ignore),
       () => remote.call('GET /v1/apps', { query: { app: 'billing' } }),
+      () => remote.call('GET /v1/usage', { query: { app: 'billing' } }),
+      () => remote.call('GET /v1/usage', { query: { group: 'db' } }),
       () => remote.call('GET /v1/rollouts/:group', { params: { group: 'db' } }),
     ]
     for (const attempt of attempts)
       await expect(attempt(), String(attempt)).rejects.toEqual(refusal('unauthorized', /not authorized for/))
     expect((await remote.call('GET /v1/apps', { query: {} })).apps.map(({ app }) => app)).toEqual(['shop'])
+    const { hosts } = await remote.call('GET /v1/usage', { query: {} })
+    expect(hosts).toMatchObject([{ disks: [], apps: [{ app: 'shop' }] }])
     expect((await remote.call('GET /v1/images')).images.map(({ name }) => name)).toEqual(['shop'])
   })
 
