@@ -28,7 +28,7 @@ export function describeChange({ setting, from, to }: ReleaseChange): string {
 }
 
 function settingsOf(manifest: Manifest | undefined): Map<string, string> {
-  const { run: { moreSecrets: _, ...run } = {}, select = {} } = manifest?.release ?? {}
+  const { run: { moreSecrets: _, deployers: _deployers, ...run } = {}, select = {} } = manifest?.release ?? {}
   const secrets = manifest?.release === undefined ? {} : secretsOf(manifest.release)
   return new Map([
     ...flatten('run', run),
