@@ -19,13 +19,13 @@ const MAX_TRIES = 2
 const PROOF_MS = 10_000
 const MIN_FAILOVER_MS = 1_000
 /** For an app whose plan this node does not have. */
-const DEFAULT_START_MS = 300_000
+export const DEFAULT_START_MS = 300_000
 
 export type ReplicaRecords = ReadonlyMap<NodeId, ReplicaRecord>
 
 /** How long a replica may take to start: the deadline that the app's release was deployed with. */
-export function startTimeOf(app: App | undefined, plans: PlanLookup | undefined): number {
-  const deploy = app?.history.findLast(({ image }) => image === app.target?.image)
+export function startTimeOf({ history, target }: App, plans: PlanLookup | undefined): number {
+  const deploy = history.findLast(({ image }) => image === target?.image)
   return (deploy && plans?.(deploy.plan)?.body.deadline) ?? DEFAULT_START_MS
 }
 

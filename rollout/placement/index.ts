@@ -2,7 +2,7 @@
 export { assignReplicas, hasRoom, keptFailing, type ReplicaHost } from './assign.ts'
 export type { LocalData } from './data.ts'
 export { dataLossOf, dataOf, dataProblemOf, installRefusal, placedHosts, rolloutFor } from './data-hosts.ts'
-export { conditionOf, isMoveFutile, obstacleToMove, startTimeOf } from './failing.ts'
+export { conditionOf, DEFAULT_START_MS, isMoveFutile, obstacleToMove, startTimeOf } from './failing.ts'
 export { canVacate, hostsAtLayerLimit, type PlacementView, reassignment, replicaHosts } from './hosts.ts'
 export { LeaseHolder, type LeaseRequest, type LeaseWish, leaseWishOf, limitsOf, MIN_LEASE_MS } from './lease.ts'
 export { type HostLabels, isArriving, isPlaced, matchesPlacement, selectorsOf } from './match.ts'

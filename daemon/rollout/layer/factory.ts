@@ -12,7 +12,7 @@ import {
 } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
 import type { Holders, Images } from '../../images/index.ts'
-import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
 import type { HostConfig } from '../host-config.ts'
 import type { HostLock } from '../host-lock.ts'
 import type { Downtime } from '../maintenance/downtime.ts'
@@ -93,10 +93,6 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
   })
   const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
   const isHostDrained = (): boolean => init.downtime.isQuiet() || node.directory.find(network.self)?.drained != null
-  const knownLedger = (): EffectiveLedger | undefined => {
-    const value = ledger.known(node.labels().group)
-    return value && { value, plans: ledger.plans.get }
-  }
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
@@ -123,7 +119,8 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     })
     const driver = withRestarts(init.downtime.add(name, bare), {
       layer: name,
-      ledger: knownLedger,
+      ledger,
+      group: () => node.labels().group,
       state: () => layer.status().state,
       isHostDrained,
       collect: (...details) => evidence.collect(...details),

@@ -1,11 +1,11 @@
 import { uptime } from 'node:os'
 import type { Logger } from 'pino'
-import { type LayerState, LIMITS } from '../../../protocol/index.ts'
+import { type Digest, type LayerState, LIMITS } from '../../../protocol/index.ts'
 import { span } from '../../../protocol/input/duration.ts'
 import {
   appState,
+  DEFAULT_START_MS,
   defaultRestartAfter,
-  GOING_DOWN,
   isOver,
   startTimeOf,
   Watchdog,
@@ -13,7 +13,7 @@ import {
 } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import { type Driver, processInfo } from '../../host/drivers/index.ts'
-import type { EffectiveLedger } from '../../ledger/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
 import type { LayerEvidence } from './evidence.ts'
 
 /** While a program fails, how often to look whether something that holds its restart back has ended. */
@@ -23,8 +23,8 @@ const MS_PER_CLOCK_TICK = 10
 
 export interface RestartsInit {
   readonly layer: string
-  /** The group's last known ledger. */
-  ledger(): EffectiveLedger | undefined
+  readonly ledger: Pick<Ledger, 'known' | 'plans'>
+  group(): string
   state(): LayerState
   /** A drained program may fail its checks on purpose. */
   isHostDrained(): boolean
@@ -97,15 +97,13 @@ class Restarts {
     const { state, pid } = driver.state()
     if (state !== 'running' || pid === undefined) this.#run = undefined
     else if (pid !== this.#run?.pid) this.#run = { pid, startedAt: performance.now() - ageOf(pid) }
-    const { value, plans } = init.ledger() ?? {}
-    const app = value && appState(value, init.layer, plans)
-    const startWithinMs = startTimeOf(app, plans)
+    const { failover, startWithinMs, rollingOut } = deploymentOf(init, driver)
     const { digest, taints } = driver.current()
-    const after = driver.settings().restartAfter ?? defaultRestartAfter(app?.placement?.failover) ?? 'never'
-    const isUpdating = init.state() === 'verifying' || GOING_DOWN.includes(init.state())
+    const after = driver.settings().restartAfter ?? defaultRestartAfter(failover) ?? 'never'
+    const isUpdating = ['draining', 'starting', 'verifying'].includes(init.state())
     const isLeftAlone = isUpdating || init.isHostDrained() || taints.some(({ why }) => why === 'hotfix')
-    // A restart must not hide a new release's failure from its rollout.
-    const isOnTrial = app !== undefined && !isOver(app.phase) && app.terms?.image === digest
+    // A restart must not hide a failure from a rollout. But a soak or a rollback may never end.
+    const isOnTrial = init.state() === 'reverting' || rollingOut === digest
     const restartAfterMs = after === 'never' || isLeftAlone ? undefined : Math.max(after, isOnTrial ? startWithinMs : 0)
     return { run: this.#run, health: driver.health().health, restartAfterMs, startWithinMs }
   }
@@ -136,6 +134,25 @@ class Restarts {
       this.look()
     }
   }
+}
+
+interface Deployment {
+  readonly failover: number | null | undefined
+  readonly startWithinMs: number
+  readonly rollingOut?: Digest | undefined
+}
+
+function deploymentOf({ ledger, group, layer }: RestartsInit, driver: Driver): Deployment {
+  const value = ledger.known(group())
+  if (value !== undefined) {
+    const app = appState(value, layer, ledger.plans.get)
+    const rollingOut = isOver(app.phase) ? undefined : app.terms?.image
+    return { failover: app.placement?.failover, startWithinMs: startTimeOf(app, ledger.plans.get), rollingOut }
+  }
+  // A daemon that has started without its peers has only its stored plans. They do not say if data has pinned the app.
+  const plans = ledger.plans.of(group()).flatMap(({ body }) => (body.layer === layer ? body : []))
+  const placement = driver.data?.report() ? undefined : plans.find(plan => plan.placement !== undefined)?.placement
+  return { failover: placement?.failover, startWithinMs: plans[0]?.deadline ?? DEFAULT_START_MS }
 }
 
 /** A program that an earlier daemon started has had some of its time to start already. */
