@@ -113,7 +113,9 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
     exec: (_id, colour) => ({
       async invocation(instance) {
         const { cwd: _cwd, ...context } = await shell(instance)
-        return { ...context, command: argumentsOf(instance.run.command), cgroup: groups[colour].path ?? context.cgroup }
+        const cgroup = groups[colour].path ?? context.cgroup
+        // With fewer capabilities than the program, a debugger could not look into it.
+        return { ...context, command: argumentsOf(instance.run.command), cgroup, lowPorts: instance.fromRelease }
       },
       exitCause: async () => undefined,
       remove: async () => undefined,
