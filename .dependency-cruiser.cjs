@@ -17,7 +17,20 @@ const surface = folder => ({
 })
 
 // Lowest first. Each folder of daemon/ imports only those before it.
-const DAEMON = ['base', 'network', 'cluster', 'images', 'host', 'ledger', 'data', 'rollout', 'config', 'api', 'app']
+const DAEMON = [
+  'base',
+  'network',
+  'cluster',
+  'images',
+  'host',
+  'ledger',
+  'data',
+  'rollout',
+  'alerts',
+  'config',
+  'api',
+  'app',
+]
 const daemonOrder = DAEMON.map((folder, at) => ({
   name: `daemon-${folder}-imports-only-lower-folders`,
   severity: 'error',
@@ -71,7 +84,7 @@ module.exports = {
         'protocol/, membership/ and the machines of rollout/ take (now, input) and return effects: no clock, socket or file; what only computes is let in',
       severity: 'error',
       from: {
-        path: '^(protocol|membership|rollout/(audit|data|duties|host|ledger|placement|replacement|swarm))/',
+        path: '^(protocol|membership|rollout/(alerts|audit|data|duties|host|ledger|placement|replacement|swarm))/',
         // They read directories and match patterns, for fleetctl and the daemon alike.
         pathNot: '^protocol/(tree|patterns)/',
       },

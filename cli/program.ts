@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander'
+import { ALERTS, NOTIFY } from './alerts/commands.ts'
 import { APPS } from './apps/commands.ts'
 import { DATA } from './apps/data/commands.ts'
 import { JOBS } from './apps/jobs/commands.ts'
@@ -37,6 +38,7 @@ const GROUPS: readonly Group[] = [
   INVITES,
   POLICY,
   KEY,
+  NOTIFY,
 ]
 
 const COMMANDS: readonly Spec[] = [
@@ -48,6 +50,7 @@ const COMMANDS: readonly Spec[] = [
   ...MEMBERS,
   ...EVENTS,
   ...DRIFT,
+  ALERTS,
   DOCTOR,
   UPGRADE,
   COMPLETION,

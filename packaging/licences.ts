@@ -47,6 +47,7 @@ const TOOLS = [
   'fast-check',
   'playwright-core',
   'spdx-satisfies',
+  'standardwebhooks',
   'tsx',
   'typescript',
   'vitest',

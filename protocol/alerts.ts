@@ -1,12 +1,19 @@
 // Alerts, the events that carry them, and the targets that they are sent to.
 import * as z from 'zod'
 import { openEnum } from './codec/newer.ts'
-import { counter, label, time } from './statements/fields.ts'
+import { FleetError } from './errors.ts'
+import { label, nodeId, time } from './statements/fields.ts'
 
 /** The user event that announces alerts. Older daemons pass it on, but run no handler for a name with an underscore. */
 export const ALERT_EVENT = '_alert'
 /** The user event that says that a target has received a message. */
 export const RECEIPT_EVENT = '_alert-sent'
+
+/** Keeps the API's clients from forging alerts. */
+export function assertNotReserved(eventName: string): void {
+  if (eventName === ALERT_EVENT || eventName === RECEIPT_EVENT)
+    throw new FleetError('bad-input', `the event name ${eventName} is reserved for fleetd; choose another`)
+}
 
 export const ALERT_KINDS = [
   'quorum-lost',
@@ -54,9 +61,8 @@ export type Alert = z.infer<typeof alertSchema>
 
 export const alertChangeSchema = alertSchema.extend({
   status: z.enum(['firing', 'resolved']),
-  /** What the alert is about. A later alert about the same has the same key, and a higher `sequence`. */
+  /** What the alert is about. A later alert about the same has the same key and another id. */
   key: z.string().max(512),
-  sequence: counter,
 })
 export type AlertChange = z.infer<typeof alertChangeSchema>
 
@@ -89,6 +95,9 @@ export const notifyTargetSchema = z.object({
   format: z.enum(NOTIFY_FORMATS),
   /** Only the alerts of these groups are sent. Empty for all. */
   groups: z.array(label).max(256),
+  /** The groups that store this secret and the extra hosts that it allows, so that holders can take turns. */
+  heldIn: z.array(label).max(256),
+  hosts: z.array(nodeId).max(256),
   /** The key that signs JSON messages, as Standard Webhooks writes it. */
   signingSecret: z.string().startsWith('whsec_').optional(),
 })
@@ -101,4 +110,4 @@ export const notifySecretOf = (name: string): string => `FLEET_NOTIFY_${name.rep
 
 /** Reverses `notifySecretOf`. Undefined for any other secret. */
 export const notifyNameOf = (secret: string): string | undefined =>
-  NOTIFY_SECRET.exec(secret)?.[1]!.replaceAll('_', '-')
+  NOTIFY_SECRET.exec(secret)?.[1]?.replaceAll('_', '-')

@@ -2,6 +2,7 @@
 // The ledger, replacement and swarm logic are pure state machines; only images/ touches the disk. This folder imports
 // only protocol/ and knows nothing about membership or the network.
 
+export * from './alerts/index.ts'
 export * from './audit/index.ts'
 export * from './data/index.ts'
 export * from './duties/index.ts'

@@ -1,3 +1,4 @@
+import { ALERTS } from './alerts.ts'
 import { DAMAGE } from './damage.ts'
 import { HOST } from './host.ts'
 import { HOLDERS } from './images.ts'
@@ -25,6 +26,7 @@ const CHECKS: readonly Check[] = [
   PRIVATE_NETWORK,
   ISOLATION,
   INVITES,
+  ALERTS,
 ]
 
 export type HostFinding = Required<Finding>

@@ -4,6 +4,7 @@ import type { Context } from '../context.ts'
 import { rebootingGroups } from '../rollouts/quorum.ts'
 import { readAuthority } from '../trust/authority.ts'
 import { VERSION } from '../version.ts'
+import { gatherAlerts } from './alerts.ts'
 import { gatherFetches } from './images.ts'
 import { gatherInvites } from './invites.ts'
 import { gatherSharedUsers } from './isolation.ts'
@@ -49,19 +50,31 @@ export async function gather(context: Context): Promise<Facts> {
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
   const voterReport = gatherVoters(client)
   // Each of these may wait for hosts that do not answer, so they run side by side.
-  const [listed, checkup, releases, targets, voters, fetches, invites, sharedUsers, privateNetwork, ...ledgers] =
-    await Promise.all([
-      client.call('GET /v1/rollouts'),
-      client.call('GET /v1/checkup'),
-      gatherReleases(context, members, voterReport),
-      gatherTargets(client),
-      voterReport,
-      gatherFetches(client, members),
-      gatherInvites(client),
-      gatherSharedUsers(client),
-      gatherPrivateNetwork(client),
-      ...groups.map(group => limit(() => ledgerOf(group))),
-    ])
+  const [
+    listed,
+    checkup,
+    releases,
+    targets,
+    voters,
+    fetches,
+    invites,
+    sharedUsers,
+    privateNetwork,
+    alerts,
+    ...ledgers
+  ] = await Promise.all([
+    client.call('GET /v1/rollouts'),
+    client.call('GET /v1/checkup'),
+    gatherReleases(context, members, voterReport),
+    gatherTargets(client),
+    voterReport,
+    gatherFetches(client, members),
+    gatherInvites(client),
+    gatherSharedUsers(client),
+    gatherPrivateNetwork(client),
+    gatherAlerts(client),
+    ...groups.map(group => limit(() => ledgerOf(group))),
+  ])
   return {
     fleetctl,
     info,
@@ -74,6 +87,7 @@ export async function gather(context: Context): Promise<Facts> {
     targets,
     fetches,
     privateNetwork,
+    alerts,
     ...releases,
     ...voters,
     rebooting: await rebootingGroups(context, voters.voters ?? []),

@@ -79,6 +79,7 @@ async function readReleases(
       leftRunning: await leftRunning(context, view, release),
       missingReplicas: missingReplicas(view, ledgerStateOf((await report).voters ?? [], view)),
       dataProblem: view.data?.problem,
+      problems: view.problems,
       domains: view.domains,
       failingServices: hosts
         .filter(({ node, health, problem }) => health === 'passing' && problem !== null && failsService(node, release))

@@ -67,6 +67,14 @@ const serviceFindings = ({ app, group, failingServices = [] }: ReleaseFact): Fin
     run: `fleetctl logs ${app} --group ${group}`,
   }))
 
+const appFindings = ({ app, group, problems = [] }: ReleaseFact): Finding[] =>
+  problems.map(({ severity, text, remedy, command = `fleetctl status ${app} --group ${group}` }) => ({
+    severity,
+    what: `app ${app} of group ${group}: ${text}`,
+    mend: remedy,
+    run: command,
+  }))
+
 const RELEASES: Check = {
   name: 'releases',
   inspect(facts) {
@@ -76,6 +84,7 @@ const RELEASES: Check = {
         ...placementFindings(release),
         ...domainFindings(release),
         ...serviceFindings(release),
+        ...appFindings(release),
       ])
     return [checkFailed(`the apps of the fleet could not be checked: ${facts.releasesError}`)]
   },

@@ -1,5 +1,6 @@
 import type { MissingImage } from '../../protocol/api/explanation.ts'
 import type {
+  AppProblem,
   CheckupResult,
   Divergence,
   DomainView,
@@ -11,9 +12,10 @@ import type {
   InviteView,
   LedgerView,
   MemberView,
+  NotifyTargetView,
   RolloutStatusView,
 } from '../../protocol/api/index.ts'
-import type { Policy } from '../../protocol/index.ts'
+import type { Alert, Policy } from '../../protocol/index.ts'
 
 /** The input of all checks, as fetched from the daemon. */
 export interface Facts {
@@ -51,6 +53,11 @@ export interface Facts {
   readonly sharedUsersError?: string
   /** What the hosts on the private network report, or why they could not be asked. Absent with an older daemon. */
   readonly privateNetwork?: { readonly hosts: readonly HostOnNetwork[] } | { readonly error: string } | undefined
+  /** The open alerts and where they are sent, or why they could not be read. Absent with an older daemon. */
+  readonly alerts?:
+    | { readonly open: readonly Alert[]; readonly targets: readonly NotifyTargetView[] }
+    | { readonly error: string }
+    | undefined
   /** Why `releases` could not be read. */
   readonly releasesError?: string
   /**
@@ -73,6 +80,7 @@ export interface ReleaseFact {
   readonly dataProblem?: string | undefined
   /** A description of the problem if, on one of this app's hosts, the apps declare more memory than the host has. */
   readonly overcommitted?: string | undefined
+  readonly problems?: readonly AppProblem[] | undefined
   readonly domains?: readonly DomainView[] | undefined
   /** The problem of each host on which the app is healthy, but one of its services is not. */
   readonly failingServices?: readonly string[] | undefined

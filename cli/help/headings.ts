@@ -13,6 +13,6 @@ export const HEADINGS: readonly Heading[] = [
   under('Hosts and membership', 'host init invite invites join info tags node upgrade shutdown leave force-leave'),
   under('Drift and repair', 'divergence drift why hotfix taint evidence promises report'),
   under('Keys and trust', 'key policy revoke audit'),
-  under('Events and network', 'notify event events query monitor reachability rtt'),
+  under('Alerts, events and network', 'alerts notify event events query monitor reachability rtt'),
   under('fleetctl itself', 'context completion version'),
 ]

@@ -1,6 +1,7 @@
-// The parts of the daemon that its servers use, as five interfaces. A server or route takes them as `ServerDeps`.
+// The parts of the daemon that its servers use, as a few interfaces. A server or route takes them as `ServerDeps`.
 import type { DocumentKind, InviteToken, KeptVote, Millis } from '../../protocol/index.ts'
 import type { ImageStore } from '../../rollout/index.ts'
+import type { Alerts } from '../alerts/index.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { Audit, Auditor } from '../cluster/audit/index.ts'
@@ -127,4 +128,5 @@ export interface ServerDeps {
   readonly images: ImageDeps
   readonly host: HostDeps
   readonly rollouts: RolloutDeps
+  readonly alerts: Pick<Alerts, 'list' | 'notifications'>
 }

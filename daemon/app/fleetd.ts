@@ -19,6 +19,7 @@ import {
   createRolloutServices,
   type Servers,
   startServers,
+  wireAlerts,
   wireHandlers,
 } from './wiring/index.ts'
 
@@ -70,6 +71,7 @@ export async function startFleetd(
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host }, imageServices)
   live.onTagsChanged(rolloutServices.rollouts.tagsChanged)
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
+  const alerts = await wireAlerts(context, { ledger, host, cluster })
   let moved: Promise<string[]> | undefined
   const moveData: NodeDeps['moveData'] = keepsData => {
     if (keepsData) {
@@ -117,6 +119,7 @@ export async function startFleetd(
   await bootstrap(node, cluster.lifecycle, config)
   host.start()
   ledger.voters.start()
+  alerts.start()
   const { drift, evidence, promises, secrets } = host.shared
   servers = await startServers(
     {
@@ -136,6 +139,7 @@ export async function startFleetd(
         privateNames: host.privateNetwork,
       },
       rollouts: rolloutServices,
+      alerts,
     },
     { eventHandlers: () => live.settings().eventHandler.map(({ text }) => text), random, log },
   )
@@ -154,6 +158,7 @@ export async function startFleetd(
     async stop({ leave }) {
       ledger.voters.stop()
       if (leave) await prepareToLeave()
+      await alerts.stop()
       const handlersStopped = handlers.stop()
       // Give the API time to answer the leave request before it closes. `leave()` takes half a second, which is enough.
       // If membership is not running, sleep instead.

@@ -1,6 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { SelfReport } from '../../membership/index.ts'
-import { type Digest, type Health, isReachable, type LayerStatus, LIMITS } from '../../protocol/index.ts'
+import {
+  type Digest,
+  type Health,
+  type HostTrouble,
+  isReachable,
+  type LayerStatus,
+  LIMITS,
+} from '../../protocol/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { DriftMonitor } from '../host/drift/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
@@ -25,6 +32,7 @@ export interface HealthSources {
   readonly drift: Pick<DriftMonitor, 'taints'>
   readonly drains: Pick<Drains, 'report'>
   readonly evacuation: Pick<Evacuation, 'reason'>
+  readonly troubles: { list(): readonly HostTrouble[] }
 }
 
 /** Builds this node's health report and gossips it. */
@@ -182,6 +190,7 @@ function healthReportOf(sources: HealthSources): SelfReport {
   const inventory = replicator.inventory()
   const serviceStates = services.states()
   const promiseStates = promises.states()
+  const troubles = sources.troubles.list()
   const drained = drains.report()?.reason ?? evacuation.reason()
   return {
     ...(serviceStates === undefined ? {} : { services: serviceStates }),
@@ -195,6 +204,7 @@ function healthReportOf(sources: HealthSources): SelfReport {
     ...(inventory === undefined ? {} : { inventory }),
     full: replicator.isFull(),
     taint: drift.taints(),
+    ...(troubles.length > 0 && { troubles }),
     ...(drained === undefined ? {} : { drained: drained.slice(0, 512) }),
   }
 }

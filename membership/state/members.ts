@@ -4,6 +4,7 @@ import {
   type Digest,
   type Health,
   type HealthReport,
+  type HostTrouble,
   type Inventory,
   type LayerStatus,
   type Millis,
@@ -302,6 +303,7 @@ export interface MemberSnapshot {
   readonly services: readonly ServiceState[]
   readonly network?: PrivateNetworkRecord | undefined
   readonly promises: readonly PromiseReport[]
+  readonly troubles?: readonly HostTrouble[] | undefined
   /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
   /** True if the member reports that a second daemon is running with the same node key. */
@@ -364,6 +366,7 @@ export function viewOf(member: Member): MemberSnapshot {
     services: servicesOf(member.entry),
     network: record.body.network,
     promises: healthReport?.body.promises ?? NONE,
+    troubles: healthReport?.body.troubles,
     replaces: record.body.replaces ?? null,
     duplicated: record.body.duplicated === true,
     needsUpgrade: record.body.needsUpgrade,

@@ -36,6 +36,7 @@ export type SelfReport = Pick<
   | 'drained'
   | 'services'
   | 'promises'
+  | 'troubles'
   | 'whole'
   | 'inventory'
   | 'full'

@@ -19,9 +19,13 @@ export const notifyTargetViewSchema = z.object({
   /** When a message last arrived, if any did since the senders started. */
   sentAt: time.nullable(),
   /** Why messages are not arriving. */
-  problem: alertText.nullable(),
+  problem: z.string().nullable(),
 })
 export type NotifyTargetView = z.infer<typeof notifyTargetViewSchema>
+
+/** `problem` is null if the message has arrived. */
+const attemptSchema = z.object({ host: label, problem: z.string().nullable() })
+export type NotifyAttempt = z.infer<typeof attemptSchema>
 
 export const ALERT_ROUTES = {
   'GET /v1/alerts': {
@@ -37,6 +41,8 @@ export const ALERT_ROUTES = {
   'POST /v1/notifications/:name/test': {
     summary: 'Send a test message to a target. Its senders try in turn, until one succeeds',
     params: z.strictObject({ name: notifyName }),
-    result: z.object({ attempts: list(z.object({ host: label, problem: z.string().nullable() })) }),
+    events: attemptSchema,
+    lossless: true,
+    result: z.object({ attempts: list(attemptSchema) }),
   },
 } as const satisfies Record<string, Route>

@@ -162,6 +162,10 @@ const appSchema = z.object({
   healthy: counter,
   hosts: list(appHostSchema),
   problems: list(appProblemSchema).optional(),
+  /** Set if `fleetctl stop` has stopped the app: the release that `fleetctl start` runs. `target` then runs nothing. */
+  stopped: image.optional(),
+  /** The secrets, as NAME or STACK/NAME, that have a newer value than the target has. */
+  outdatedSecrets: list(z.string()).optional(),
   placement: placementSchema.optional(),
   /** Set if the next deploy or scale would spread the replicas over more zones. */
   canSpread: z.literal(true).optional(),
@@ -211,6 +215,8 @@ const appSchema = z.object({
   stack: z
     .object({
       name: label,
+      /** The apps of the stack that it waits for. Absent if no recent plan lists them. */
+      dependsOn: z.object({ healthy: list(label), started: list(label) }).optional(),
       /** The last completed rollout that gave the app another release. */
       lastChange: z
         .object({

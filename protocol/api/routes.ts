@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { label } from '../statements/fields.ts'
+import { ALERT_ROUTES } from './alerts.ts'
 import { APP_ROUTES } from './apps.ts'
 import * as audit from './audit.ts'
 import * as checkup from './checkup.ts'
@@ -343,6 +344,7 @@ export const ROUTES = {
     ...sized(LIMITS.recovery),
     result: z.object({}),
   },
+  ...ALERT_ROUTES,
   ...APP_ROUTES,
   ...INVITE_ROUTES,
   ...JOB_ROUTES,

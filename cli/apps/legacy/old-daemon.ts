@@ -10,8 +10,8 @@ export async function oldDaemon(
   return capabilitiesOf(members.find(({ id }) => id === info.id))[capability] ? undefined : info
 }
 
-export async function requireCurrentDaemon(context: Context, feature: string): Promise<void> {
-  const old = await oldDaemon(context)
+export async function requireCurrentDaemon(context: Context, feature: string, capability?: Capability): Promise<void> {
+  const old = await oldDaemon(context, capability)
   if (old === undefined) return
   throw new FleetError(
     'refused',

@@ -1,18 +1,9 @@
-import {
-  FleetError,
-  MIN_REDACTED_LENGTH,
-  millis,
-  SECRET,
-  secretTitle,
-  sign,
-  splitSecretName,
-  toDocument,
-} from '../../../protocol/index.ts'
+import { MIN_REDACTED_LENGTH, secretTitle, splitSecretName } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { short } from '../../output/text.ts'
-import { assertOperator, readAuthority } from '../../trust/authority.ts'
-import { loadKey } from '../../trust/keys/store.ts'
-import { deliveryLines, describeDeliveries, storeSecret } from './store.ts'
+import { assertOperator } from '../../trust/authority.ts'
+import { signerOf } from '../../trust/signer.ts'
+import { deliveryLines, describeDeliveries, removeSecret, storeSecret } from './store.ts'
 import { chooseHosts, findSecret, type HostOptions, type ScopeOptions } from './target.ts'
 import { readValue, type ValueOptions } from './value.ts'
 
@@ -44,18 +35,9 @@ export async function set(
 
 export async function remove(context: Context, given: string, options: ScopeOptions): Promise<void> {
   const { group, name } = await findSecret(context, given, options)
-  const { client } = context
-  const authority = await readAuthority(context)
-  const operator = await loadKey(context)
-  assertOperator(authority, operator.publicKey, context.keyFile)
-
-  const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
-  if (!draft.isSet)
-    throw new FleetError('not-found', `group ${group} has no secret ${secretTitle(name)}; see: fleetctl secret list`)
-  const clock = millis(Math.max(Date.now(), draft.after + 1))
-  const removal = sign(SECRET, authority.fleet, clock, { group, name, payload: null, hosts: [], keep: [] }, [operator])
-  const body = { statement: toDocument(removal.bytes) }
-  const { hosts } = await client.call('POST /v1/secrets/:group', { params: { group }, body })
+  const signer = await signerOf(context)
+  assertOperator(signer.authority, signer.key.publicKey, context.keyFile)
+  const hosts = await removeSecret(context, signer, group, name)
   const lines = deliveryLines(hosts, {
     unreachable: names => `could not reach ${names} to delete the secret; each host will delete it after reconnecting`,
   })

@@ -144,6 +144,22 @@ async function send(
   return client.call('POST /v1/secrets/:group', { params: { group }, body })
 }
 
+/** Deletes every version of a secret. Throws `not-found` if it is not set. */
+export async function removeSecret(
+  { client }: Context,
+  { authority, key }: Signer,
+  group: string,
+  name: string,
+): Promise<readonly SecretDelivery[]> {
+  const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
+  if (!draft.isSet)
+    throw new FleetError('not-found', `group ${group} has no secret ${secretTitle(name)}; see: fleetctl secret list`)
+  const clock = millis(Math.max(Date.now(), draft.after + 1))
+  const removal = sign(SECRET, authority.fleet, clock, { group, name, payload: null, hosts: [], keep: [] }, [key])
+  const body = { statement: toDocument(removal.bytes) }
+  return (await client.call('POST /v1/secrets/:group', { params: { group }, body })).hosts
+}
+
 /** Chooses the hosts that may hold a new version besides those that were invited to the group. */
 function hostsFor(
   context: Context,

@@ -30,7 +30,7 @@ export const ledgerStateOf = (voters: readonly GroupVoters[], { group }: AppView
 export function missingReplicas(view: AppView, ledger: 'quorum' | 'no-quorum' = 'quorum'): string | undefined {
   const { app, group, placement, assigned, hosts, atLayerLimit } = view
   const running = hosts.filter(({ reachable, digest }) => reachable && digest !== null).length
-  if (placement === undefined || running >= (placement.replicas ?? 1)) return undefined
+  if (placement === undefined || view.stopped !== undefined || running >= (placement.replicas ?? 1)) return undefined
   if (placement.replicas === null) return `${app} in ${group} is not running on any host`
   const shortfall = `${app} in ${group} has ${running} of ${plural(placement.replicas, 'replica')}`
   const isUnassigned = assigned !== undefined && assigned < placement.replicas

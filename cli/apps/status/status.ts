@@ -75,7 +75,7 @@ async function placementProblem(
   return text && `${text}; to stop the app on those hosts, ${USE_PLACEMENT}`
 }
 
-function detailsOf({ app, group, rollout, hosts, domains = [] }: AppView, most: number): string[] {
+function detailsOf({ app, group, rollout, hosts, domains = [], problems = [] }: AppView, most: number): string[] {
   const withProblems = hosts
     .filter(({ problem }) => problem !== null)
     .sort((a, b) => Number(a.behind === 0) - Number(b.behind === 0))
@@ -94,6 +94,9 @@ function detailsOf({ app, group, rollout, hosts, domains = [] }: AppView, most: 
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
+    ...problems.map(
+      ({ text, remedy, command }) => `${app} in ${group}: ${text}. ${remedy}${command ? ` Run: ${command}` : ''}`,
+    ),
     ...(others === 0 ? [] : [`${app} in ${group}: the deployment excludes ${plural(others, 'other host')}`]),
     ...limited(
       byText(warnings).map(text => `${app} on ${text}`),

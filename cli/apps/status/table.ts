@@ -34,6 +34,8 @@ function share(app: AppView, count: number, tintIfShort: Tint): TableCell {
 
 function healthCell(app: AppView): TableCell {
   const hosts = selected(app)
+  const isStopped = ({ digest, reachable }: AppHost): boolean => digest === app.target?.digest || !reachable
+  if (app.stopped !== undefined && incoming(app) === undefined && hosts.every(isStopped)) return { text: 'stopped' }
   const isWhole = hosts.length >= (app.placement?.replicas ?? 1)
   const hasCompleted = isWhole && hosts.every(({ completed, health }) => completed && health === 'passing')
   return hasCompleted ? { text: 'completed', tint: 'green' } : share(app, healthy(app), 'red')
@@ -69,7 +71,7 @@ function snapshotCell({ hosts }: AppView): TableCell {
 const COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
-  { head: 'TARGET', cell: app => imageText(app, incoming(app) ?? app.target) },
+  { head: 'TARGET', cell: app => imageText(app, incoming(app) ?? app.stopped ?? app.target) },
   { head: 'ON TARGET', cell: app => share(app, onTarget(app), 'yellow'), align: 'right' },
   { head: 'HEALTHY', cell: healthCell, align: 'right' },
 ]

@@ -1,4 +1,4 @@
-import { toDocument } from '../../../protocol/index.ts'
+import { assertNotReserved, toDocument } from '../../../protocol/index.ts'
 import type { Events } from '../../cluster/events/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -13,6 +13,7 @@ export function eventHandlers({ cluster }: ServerDeps) {
   }
   return {
     async 'POST /v1/events'({ body }) {
+      assertNotReserved(body.name)
       const { author, seq, ltime, cursor } = await events().fire(body)
       return { author, seq, ltime, cursor }
     },

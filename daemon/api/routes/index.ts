@@ -2,6 +2,7 @@
 // the schemas in protocol/api. A handler throws `FleetError`, whose code becomes the HTTP status.
 import type { ServerDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
+import { alertHandlers } from './alerts.ts'
 import { appHandlers } from './apps.ts'
 import { auditHandlers } from './audit.ts'
 import { bundleHandlers } from './bundles.ts'
@@ -41,6 +42,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...uploadHandlers(deps),
   ...rolloutHandlers(deps),
   ...ledgerHandlers(deps),
+  ...alertHandlers(deps),
   ...appHandlers(deps),
   ...stackHandlers(deps),
   ...jobHandlers(deps),

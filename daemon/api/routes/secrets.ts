@@ -3,6 +3,7 @@ import {
   FleetError,
   millis,
   type NodeId,
+  notifyNameOf,
   type SECRET_ROUTES,
   type Secret,
   type SecretView,
@@ -37,6 +38,9 @@ interface Usage {
   /** Set if a lookup failed, in which case `versions` and `apps` may be incomplete. */
   readonly lookupError: FleetError | undefined
 }
+
+/** `fleetctl notify` manages these, and no release uses them. */
+const isNotifyTarget = ({ name }: Secret): boolean => notifyNameOf(name) !== undefined
 
 function usesOf({ layer, target, history, phase, stopped }: App): Use[] {
   // An aborted rollout's release still counts as current, because some hosts keep running it.
@@ -125,7 +129,9 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
     async 'GET /v1/secrets/:group'({ params }, signal) {
       trust.demand()
       const { newest, unreachable } = await host.secrets.catalog(params.group, null, signal)
-      const secrets = [...newest.values()].filter(({ body }) => body.payload !== null).map(viewOf)
+      const secrets = [...newest.values()]
+        .filter(({ body }) => body.payload !== null && !isNotifyTarget(body))
+        .map(viewOf)
       return { secrets: secrets.sort((a, b) => a.name.localeCompare(b.name, 'en')), unreachable }
     },
 
@@ -163,7 +169,8 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
             'bad-input',
             `the change to the secret was signed for group ${entry.statement.body.group}, but submitted to group ${group}`,
           )
-        if (entry.payload === null) await assertUnused(deps, entry.statement.body, signal)
+        if (entry.payload === null && !isNotifyTarget(entry.statement.body))
+          await assertUnused(deps, entry.statement.body, signal)
         if (!entry.statement.signers.some(key => authority.policy.operators.includes(key)))
           await assertAddsNoHost(deps, entry.statement.body, signal)
       })

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { defaultTimeout } from '../../../membership/index.ts'
 import {
+  assertNotReserved,
   completeAddress,
   FleetError,
   isToken,
@@ -94,6 +95,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       await changeTags(init, { set, delete: remove.filter(key => !Object.hasOwn(set, key)) })
     },
     async fire(event) {
+      assertNotReserved(event.name)
       await events().fire(event)
     },
     async query(query, on, signal) {

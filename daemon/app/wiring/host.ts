@@ -1,4 +1,5 @@
 import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
+import { HostTroubles } from '../../alerts/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { type AppData, createAppData } from '../../data/index.ts'
 import { createDataOwners, type DataOwners } from '../../host/drivers/index.ts'
@@ -293,7 +294,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   drains = await createDrains(node, { ...maintenance, evacuation, quiesce, onChange })
   const reboots = await createReboots(node, { ...maintenance, groups: ledger, downtime })
   const { replicator, hints } = imageServices
-  health.setSources({ layers: layers.all, images, hints, replicator, services, promises, drift, drains, evacuation })
+  const troubles = new HostTroubles({
+    disks: () => usage.disks(),
+    minFree: () => live.settings().minFree,
+    certificates: () => ingress.certificateProblems(),
+    onChange: health.changed,
+    log,
+  })
+  const reported = { services, promises, drift, drains, evacuation, troubles }
+  health.setSources({ layers: layers.all, images, hints, replicator, ...reported })
   // The first member record must name the running instances, or other hosts would stop sending to them.
   releaseServices()
   privateNetwork?.watch(() => localView(layers, services, state.isOutOfService()))
@@ -328,6 +337,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       services.start()
       promises.start()
       usage.start()
+      troubles.start()
     },
     async enterGroup(group) {
       await enterGroup(dataDir, group, formerGroups, layers.all)
@@ -346,6 +356,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       await giveUpPermit(node, { layers: layers.all, ledger: ledger.host.of(), drains, hostLock })
     },
     async stop({ leave }) {
+      troubles.stop()
       downtime.stop()
       formerGroups.stop()
       leases.stop()

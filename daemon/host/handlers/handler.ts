@@ -183,7 +183,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   async function* only(all: AsyncIterable<UserEvent>): AsyncGenerator<UserEvent> {
     for await (const event of all) {
       lastRead = event.cursor
-      if (!matches(spec, { type: 'user', name: event.name })) continue
+      if (!matches(spec, kindOf({ type: 'event', event }))) continue
       lastMatched = event.cursor
       yield event
     }
@@ -196,7 +196,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   async function* notReplayed(all: AsyncIterable<UserEvent>): AsyncGenerator<UserEvent> {
     const last = cursors.get(spec, 'history') ?? 0
     for await (const event of all)
-      if (event.cursor > last && matches(spec, { type: 'user', name: event.name })) yield event
+      if (event.cursor > last && matches(spec, kindOf({ type: 'event', event }))) yield event
   }
 
   const keepReading = async (): Promise<void> => {

@@ -1,7 +1,7 @@
-import { FleetError } from '../../../protocol/index.ts'
+import { ALERT_EVENT, FleetError } from '../../../protocol/index.ts'
 import type { BusEvent } from '../../cluster/event-bus.ts'
 
-/** The event types that a handler can filter on, with Serf's names. */
+/** The event types that a handler can filter on, with Serf's names for all but `alert`. */
 export const EVENT_TYPES = [
   'member-join',
   'member-leave',
@@ -10,6 +10,7 @@ export const EVENT_TYPES = [
   'member-reap',
   'user',
   'query',
+  'alert',
   '*',
 ] as const
 export type EventType = (typeof EVENT_TYPES)[number]
@@ -85,7 +86,7 @@ const refusal = (spec: string, why: string): FleetError =>
 /** The parts of an event that filters match on. */
 export interface EventKind {
   readonly type: Exclude<EventType, '*'>
-  /** The name of the user event or query. Absent for member events. */
+  /** The name of the user event or query. Absent for member events and alerts. */
   readonly name?: string
 }
 
@@ -94,7 +95,7 @@ export function kindOf(occurrence: BusEvent): EventKind {
     case 'members':
       return { type: `member-${occurrence.event}` }
     case 'event':
-      return { type: 'user', name: occurrence.event.name }
+      return occurrence.event.name === ALERT_EVENT ? { type: 'alert' } : { type: 'user', name: occurrence.event.name }
     case 'query':
       return { type: 'query', name: occurrence.query.name }
     default:
@@ -111,6 +112,6 @@ export const matches = (spec: HandlerSpec, kind: EventKind): boolean =>
     ({ type, name }) => type === '*' || (type === kind.type && (name === undefined || name === kind.name)),
   )
 
-/** Whether the handler reads user events at all. */
+/** Whether the handler reads the log of user events, which has the alerts too. */
 export const readsEvents = (spec: HandlerSpec): boolean =>
-  spec.filters.some(({ type }) => type === '*' || type === 'user')
+  spec.filters.some(({ type }) => type === '*' || type === 'user' || type === 'alert')

@@ -20,14 +20,24 @@ export interface Applicant {
 
 export type MayHold = (statement: Statement<Secret>) => boolean
 
+/** The group whose secrets a host's invite grants it. Throws if its certificate is invalid or revoked. */
+export function invitedGroupOf(
+  authority: Authority,
+  { node, certificate }: Omit<Applicant, 'claims'>,
+  now: Millis,
+): string | undefined {
+  const certified = checkCertificate(authority, certificate, now)
+  const { group: boundTo, secretsOf = boundTo } = certified.invite.body
+  return certified.node === node ? secretsOf : undefined
+}
+
 /**
  * Returns a predicate for whether a host may hold a secret. Both sender and receiver check this before a value is
  * transferred. Throws if the host's certificate is invalid or revoked.
  */
-export function admissionOf(authority: Authority, { node, certificate, claims }: Applicant, now: Millis): MayHold {
-  const certified = checkCertificate(authority, certificate, now)
-  const { group: boundTo, secretsOf = boundTo } = certified.invite.body
-  const invitedTo = certified.node === node ? secretsOf : undefined
+export function admissionOf(authority: Authority, applicant: Applicant, now: Millis): MayHold {
+  const { node, claims } = applicant
+  const invitedTo = invitedGroupOf(authority, applicant, now)
   return ({ body: { group, hosts, payload } }) =>
     // Any host may store the record of a secret's removal, which contains no secret value. The record can then reach
     // hosts that only an earlier version of the secret listed in `hosts`.

@@ -26,6 +26,8 @@ export interface Secrets {
   resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
   /** Returns the value of one of this group's secrets, if it is on this host. The default is its newest version. */
   stored(name: string, version?: Digest): string | undefined
+  /** The names of this group's secrets that this host has heard of, including removed ones. */
+  names(): string[]
   /** Whether a member may hold all these secret versions. Throws if it does not answer, or this host lacks one. */
   mayHold(node: NodeId, versions: readonly Digest[], signal: AbortSignal): Promise<boolean>
   /** Masks in `text` every secret of the group that this host holds, and those of stacks that were concealed. */
@@ -74,6 +76,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
       const { statement, payload } = (version && store.get(version)) ?? {}
       return payload && statement?.body.name === name && statement.body.group === group() ? textOf(payload) : undefined
     },
+    names: () => store.histories(group()).map(([first]) => first!.body.name),
     async mayHold(node, versions, signal) {
       const statements = versions.flatMap(version => store.get(version)?.statement ?? [])
       if (statements.length < versions.length) throw new FleetError('not-found', "this host lacks the app's secrets")

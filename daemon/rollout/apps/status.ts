@@ -3,6 +3,7 @@ import {
   type AppView,
   type Digest,
   isReachable,
+  isStop,
   isUndeployment,
   type LastSeen,
   type Millis,
@@ -10,6 +11,7 @@ import {
   problemText,
   type RolloutStatusView,
   runningName,
+  stoppedIn,
 } from '../../../protocol/index.ts'
 import {
   type AppState,
@@ -23,6 +25,7 @@ import {
   isAsInstalled,
   isDenied,
   isOver,
+  isStopped,
   isWrittenOff,
   layerHealthOf,
   needsAnything,
@@ -30,18 +33,16 @@ import {
 import { leadMs } from '../../base/clock.ts'
 import { mapInTurns } from '../../base/turns.ts'
 import { labelsOf } from '../host-labels.ts'
-import { type RequirementsCache, requirementsOf } from '../placement/requirements.ts'
+import { requirementsOf } from '../placement/requirements.ts'
 import { memoryShortage, portShortage } from '../placement/shortages.ts'
 import { isOffline, releasesBehind } from './devices.ts'
-import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
+import { type Observed, observeLayer } from './observe.ts'
 import type { AppPeers } from './peers.ts'
+import { type ProblemSources, problemsOf } from './problems.ts'
 import { stackOf } from './stack-membership.ts'
 
-export interface GroupState extends ObservedGroup {
+export interface GroupState extends ProblemSources {
   statusOf(app: string): Pick<RolloutStatusView, 'reason' | 'blocked' | 'remedy'>
-  /** Returns the current time on the clock that the members' timestamps use. */
-  now(): Millis
-  readonly requirements: RequirementsCache
   /** Absent for a host's local ledger. */
   domainsOf?(app: string): Promise<Pick<AppView, 'domains' | 'isIngress'>>
 }
@@ -91,6 +92,7 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
   const mayHaveDomains = !isOver(app.phase) || (manifest?.release?.run.domains ?? manifest?.release?.run.ingress)
   const stack = stackOf(app, manifest, group.plan)
   const shortages = hasNeeds ? await shortagesOf(app, group) : {}
+  const stopped = stoppedIn(manifest)
   return {
     app: name,
     group: app.group,
@@ -113,17 +115,19 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
             ...(blocked === undefined ? {} : { blocked }),
             ...(remedy === undefined ? {} : { remedy }),
           },
-    earlier: earlierOf(app, group, involved),
+    earlier: earlierOf(app, group, involved).filter(({ digest }) => digest !== stopped?.image),
     pace: paceOf(app, group, involved),
     onTarget: onTarget.length,
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
     hosts,
+    ...(await problemsOf(app, manifest, group)),
+    ...(stopped && { stopped: { digest: stopped.image, version: `${manifest!.name}:${stopped.version}` } }),
     ...(app.placement === null ? {} : { placement: app.placement }),
     ...(app.assignment === null ? {} : { assigned: app.assignment.length }),
     ...(stack && { stack }),
     ...dataViewOf(app, group),
     ...shortages,
-    ...(mayHaveDomains ? await group.domainsOf?.(name) : {}),
+    ...(mayHaveDomains && !stopped ? await group.domainsOf?.(name) : {}),
     ...(app.assignment === null ? {} : layerLimitOf(app, group)),
   }
 }
@@ -131,7 +135,10 @@ async function appStatus(name: string, group: GroupState, peers: AppPeers, signa
 function dataViewOf(app: AppState, { value, members, plan: plans }: GroupState): Pick<AppView, 'data'> {
   const view = { value, members, labelsOf, plans }
   const { hosts } = dataOf(view, app)
-  const [problem, hidden] = [dataProblemOf(view, app, hosts), hosts.every(host => host.hidden)]
+  const [problem, hidden] = [
+    isStopped(app) ? undefined : dataProblemOf(view, app, hosts),
+    hosts.every(host => host.hidden),
+  ]
   if (hosts.length === 0 && problem === undefined) return {}
   const arrived = app.moves && { arrivedOn: app.moves.arrived.map(({ node }) => node) }
   return {
@@ -160,7 +167,7 @@ function earlierOf(app: AppState, { value: whole, plan }: GroupState, hosts: rea
   const target = app.target?.image
   // A plan's `lineage` lists only completed rollouts, and an outcome cannot change once the next rollout has started.
   const earlier = [...app.history.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...completed(app)]
-    .filter(({ image, version }) => image !== target && !isUndeployment(version))
+    .filter(({ image, version }) => image !== target && !isUndeployment(version) && !isStop(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)
   const hasForgotten = appsOf(whole).flatMap(({ history }) => history).length < whole.generation
   if (earlier.length > 0 || !hasForgotten) return [...new Map(earlier.toReversed()).values()]
@@ -170,7 +177,8 @@ function earlierOf(app: AppState, { value: whole, plan }: GroupState, hosts: rea
 }
 
 function paceOf(app: AppState, { plan, members }: GroupState, hosts: readonly Observed[]): AppView['pace'] {
-  const plans = app.history.filter(past => !isUndeployment(past.version)).flatMap(past => plan(past.plan)?.body ?? [])
+  const deploys = app.history.filter(({ version }) => !isUndeployment(version) && !isStop(version))
+  const plans = deploys.flatMap(past => plan(past.plan)?.body ?? [])
   const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
   if (last === undefined) return null
   const { strategy, minHealthy, deadline, maxUnavailable, zones, orderBy } = last
@@ -178,7 +186,7 @@ function paceOf(app: AppState, { plan, members }: GroupState, hosts: readonly Ob
     member.class !== 'intermittent' && (layer !== undefined || standing?.state !== 'unselected')
   const isLocal = last.coordination === 'local' && (members.length === 1 || !hosts.some(isSteady))
   return {
-    maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable,
+    maxUnavailable: strategy === 'at-once' ? app.budget.hosts : maxUnavailable,
     ...(zones && { maxPerZone: zones.cap }),
     ...(orderBy && { orderBy }),
     minHealthy,
@@ -193,7 +201,8 @@ const versionOf = (image: Digest, { history }: AppState): string | null =>
 function hostView(seen: Observed, now: () => Millis): AppHost {
   const { app, member, layer, standing, report, isSilent = false } = seen
   const lastSeen = isOffline(member, isSilent, now()) ? lastSeenOf(seen, now()) : undefined
-  const cause = hostCauseOf({ ...seen, lastSeen })
+  // A stopped app loses nothing with its host.
+  const cause = !isReachable(member) && layer?.completed === 'stopped' ? undefined : hostCauseOf({ ...seen, lastSeen })
   return {
     node: member.id,
     name: member.name,

@@ -42,6 +42,8 @@ export interface IngressRunner {
   states(node: NodeId, routes: readonly Asked[], signal: AbortSignal): Promise<readonly CertificateState[]>
   /** When each certificate that this host has ends. */
   expiries(): { readonly app: string; readonly name: string; readonly at: number }[]
+  /** The names whose certificate is missing or about to expire. Empty unless this host runs the ingress. */
+  certificateProblems(): { readonly name: string; readonly problem: string }[]
   /** Call when a ledger has changed. */
   changed(): void
   start(): void
@@ -118,6 +120,14 @@ class Runner implements IngressRunner {
     })
   }
 
+  certificateProblems(): { name: string; problem: string }[] {
+    const { directory, network } = this.node
+    const failing = [...this.holdings].flatMap(([name, { problem }]) => (problem === null ? [] : { name, problem }))
+    const isServing = (): boolean =>
+      directory.find(network.self)?.layers.some(({ layer }) => layer === this.ingress?.app) === true
+    return failing.length > 0 && isServing() ? failing : []
+  }
+
   start(): void {
     this.cancel = everySeconds(1, () => this.changed())
   }
@@ -164,6 +174,7 @@ class Runner implements IngressRunner {
 
   /** The secret was removed, or this host has moved to another group. */
   private async forget(): Promise<void> {
+    this.holdings = new Map()
     await this.write([], new Map(), true)
     await this.certificates.clear()
   }
