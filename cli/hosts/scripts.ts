@@ -52,10 +52,7 @@ const startOrExplain = (verb: string): string =>
 
 export const START = startOrExplain('start')
 
-/**
- * Sets the node name to $1. Uses a systemd drop-in instead of fleetd.yaml, because dpkg stops upgrading a configuration
- * file once it has been edited.
- */
+/** Sets the node name to $1, in a systemd drop-in, because fleetd.yaml is the administrator's to write. */
 export const RENAME = `
 dir=/etc/systemd/system/fleetd.service.d
 mkdir -p "$dir"

@@ -108,8 +108,8 @@ test('CI runs the commands of the tutorial and of every guide that needs no VM',
 
 const yamlExamples = all(text => fencesOf(text).filter(({ language }) => language === 'yaml'))
 const isDeployFile = (yaml: string): boolean => /^(source|run):/m.test(yaml)
-/** Detects YAML examples that are a policy, a Compose file or a Prometheus configuration. */
-const isOtherFile = (yaml: string): boolean => /^(deployers|groups|volumes|scrape_configs):/m.test(yaml)
+/** Detects YAML examples that are a policy, a Compose file, a Prometheus configuration, user data or a workflow. */
+const isOtherFile = (yaml: string): boolean => /^(deployers|groups|volumes|scrape_configs|runcmd|on):/m.test(yaml)
 
 test('every example of fleetd.yaml is valid', async () => {
   const examples = yamlExamples.filter(([, { body }]) => !isDeployFile(body) && !isOtherFile(body))

@@ -80,13 +80,15 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     rmSync(out, { recursive: true, force: true })
   })
 
-  test('preserves state, the running program, the sandbox and drop-ins across two upgrades', async () => {
+  test('preserves state, edited settings, the running program, the sandbox and drop-ins across two upgrades', async () => {
     expect(before.powers).toEqual(expect.arrayContaining(['User=fleetd', 'AmbientCapabilities=cap_net_raw']))
     const running = program()
     expect(running).toHaveLength(1)
+    const settings = debian.run('cat', '/etc/fleetd/fleetd.yaml')
     for (const deb of [newDeb, await makeDeb({ version: '0.3.0', architecture: ownArchitecture(), out })]) {
       const daemon = daemonPid(debian)
       installDeb(debian, deb)
+      expect(debian.run('cat', '/etc/fleetd/fleetd.yaml')).toBe(settings)
       expect(daemonPid(debian)).not.toBe(daemon)
       expect(debian.run('readlink', `/proc/${daemonPid(debian)}/exe`)).toBe('/usr/lib/fleetd/node\n')
       expect({ identity: identity(), powers: powers() }).toEqual(before)
@@ -124,5 +126,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { tim
     put(debian, 'etc/systemd/system/fleetd.service', '[Service]\nExecStart=/bin/sleep infinity\n')
     installDeb(debian, newDeb)
     expect(unitProperty(debian, 'ExecStart')).toContain('/bin/sleep infinity')
+  })
+
+  test('a purge deletes the settings, and an installation keeps any that were written before it', () => {
+    debian.run('dpkg', '-P', 'fleetd')
+    expect(debian.attempt('test', '-e', '/etc/fleetd').code).toBe(1)
+    put(debian, 'etc/fleetd/fleetd.yaml', 'group: web\n')
+    installDeb(debian, newDeb)
+    expect(debian.run('sh', '-c', 'cat /etc/fleetd/*')).toBe('group: web\n')
   })
 })

@@ -11,10 +11,10 @@ export function put(debian: Debian, path: string, content: string | Buffer, mode
   writeFileSync(join(debian.root, path), content, { mode })
 }
 
-/** Installs a package in the guest, keeping any modified configuration file, as an administrator would. */
+/** Installs a package in the guest. Fails if dpkg asks a question. */
 export function installDeb(debian: Debian, file: string, ...flags: string[]): void {
   copyFileSync(file, join(debian.root, 'root', basename(file)))
-  debian.run('dpkg', '--force-confold', ...flags, '-i', `/root/${basename(file)}`)
+  debian.run('dpkg', ...flags, '-i', `/root/${basename(file)}`)
 }
 
 /**

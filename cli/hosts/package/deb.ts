@@ -10,7 +10,6 @@ import { OLDEST_NODE } from './runtime.ts'
 const PLACES: readonly (readonly [from: RegExp, to: string])[] = [
   [/^system\/([\w-]+\.service)$/, 'usr/lib/systemd/system/$1'],
   [/^system\/fleetd\.tmpfiles$/, 'usr/lib/tmpfiles.d/fleetd.conf'],
-  [/^system\/fleetd\.yaml$/, 'etc/fleetd/fleetd.yaml'],
   [/^system\/share\/(.+)$/, 'usr/share/fleetd/$1'],
   [/^man\/(.+)$/, 'usr/share/man/$1.gz'],
   [/^sbom\.cdx\.json$/, 'usr/share/doc/fleetd/$&.gz'],
@@ -71,7 +70,6 @@ function controlFiles(programs: Tree, { version, architecture, runtime }: Recipe
   ]
   return new Map([
     ['control', file(`${control.join('\n')}\n`)],
-    ['conffiles', file('/etc/fleetd/fleetd.yaml\n')],
     ...['postinst', 'prerm', 'postrm'].map(name => [name, maintainerScript(programs, name)] as const),
   ])
 }

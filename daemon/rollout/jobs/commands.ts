@@ -39,7 +39,7 @@ export interface CommandsInit {
   readonly layers: Pick<LayerSet, 'drivers'>
   readonly consents: Pick<Consents, 'demand'>
   readonly isolation: Pick<AppIsolation, 'assertMayEnter'>
-  readonly jobs?: Pick<Jobs, 'request'>
+  readonly jobs: Pick<Jobs, 'request'>
   readonly manifestOf: (image: Digest) => Manifest | undefined
   readonly redact: Redact
 }
@@ -128,7 +128,7 @@ function commandOf({ trust }: NodeContext, init: CommandsInit, type: StartType, 
       async start(tasks) {
         if (!Object.hasOwn(tasks.settingsOf(image)?.jobs ?? {}, job))
           throw new FleetError('not-found', `${app} has no job ${job}; see "fleetctl jobs ${app}"`)
-        return (await init.jobs!.request(app, job)).follow(init.redact)
+        return (await init.jobs.request(app, job)).follow(init.redact)
       },
     }
   }

@@ -112,7 +112,7 @@ const TASK: Notes = {
 const JOB: Notes = {
   ...TASK,
   schedule:
-    'Five cron fields in quotes, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`. A sixth field in front gives the second. A time is skipped if the last run is still going, or if no host can start it within 5 minutes.',
+    'Five cron fields in quotes, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`. With seven fields, the first is the second and the last the year. A time is skipped if the last run is still going, or if no host can start it within 5 minutes.',
   timezone: 'The IANA time zone of the schedule, such as `Europe/Berlin`.',
 }
 
@@ -124,7 +124,7 @@ const PLACEMENT: Notes = {
   tags: { text: `RE2 patterns for up to ${LIMITS.tagPatterns} tags that a host must have.`, default: 'any host' },
   hosts: { text: 'The names of the hosts that may run the app.', default: 'any host' },
   failover: {
-    text: 'With `replicas`: how long a host is down before its replica starts on another. One replica with `data` starts from its newest snapshot, and any other starts empty.',
+    text: 'With `replicas`: how long a host is down, or a replica without data keeps failing, before the replica starts on another host. One replica with `data` starts from its newest snapshot, and any other starts empty.',
     default:
       '`never` if the app has volumes or `data`, its settings mention `FLEET_DATA` or a host has data of it, otherwise `1m`',
   },

@@ -1,9 +1,11 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, test, vi } from 'vitest'
 import type { JobView } from '../../../protocol/index.ts'
 import { isRunning } from '../../compat/support.ts'
-import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
 
@@ -146,6 +148,66 @@ test.concurrent("a rollback stops a running job if the rollback resets that job'
   expectExit(await hosts[0].ctl('rollback', 'search'), 0)
   expect(isRunning(pid)).toBe(false)
   expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
+})
+
+test.concurrent('jobs run shows the output and result, outlives fleetctl, and overlaps no other run', async ({
+  expect,
+}) => {
+  const done = gate(box, 'backup')
+  const backup = `${record('backups')}; echo begun >&2; until ${done.isOpen}; do sleep 0.1; done; printf ended; exit 3`
+  // The app has the name of the verb.
+  expectExit(await release('run', 'v1', { jobs: { backup: { command: backup, schedule: '@yearly' } } }), 0)
+  const fleetctl = [FLEETCTL, '--api', `unix:${hosts[0].socket}`, '--key', box.operatorKey]
+  const first = spawn(process.execPath, [...fleetctl, 'jobs', 'run', 'run', 'backup', '--node', 'n1'])
+  expect(`${await once(first.stdout, 'data')}`).toBe('begun\n')
+  first.kill('SIGKILL')
+  for (const node of ['n1', 'n2'])
+    expect(await hosts[0].ctl('jobs', 'run', 'run', 'backup', '--node', node)).toMatchObject({
+      code: 6,
+      stderr: expect.stringContaining('backup of run is already running'),
+    })
+  done.open()
+  await expect
+    .poll(async () => (await jobsOf('run'))[0]!.runs, POLL)
+    .toMatchObject([{ manual: true, end: { code: 3 } }])
+
+  const second = await hosts[0].ctl('jobs', 'run', 'run', 'backup', '--node', 'n1')
+  expect(second).toMatchObject({ code: 3, stdout: 'begun\nended\n', stderr: '' })
+  expect(linesOf('run', 'backups')).toEqual(['v1', 'v1'])
+  expect((await hosts[0].ctl('jobs', 'run')).stdout).toMatch(/(backup \(manual\) .* n1 .* exit code 3\n){2}/)
+  expect((await hosts[0].ctl('logs', 'run', '--job', 'backup')).stdout.match(/ended/g)).toHaveLength(2)
+  expect((await hosts[0].ctl('jobs', 'run', 'run', 'bakup')).stderr).toContain('no scheduled job bakup; it has backup')
+
+  expectExit(await hosts[0].ctl('stop', 'run'), 0)
+  for (const words of [
+    ['jobs', 'run', 'run', 'backup'],
+    ['exec', 'run', '--', 'true'],
+  ])
+    expect(await hosts[0].ctl(...words)).toMatchObject({ code: 6, stderr: expect.stringContaining('run is stopped') })
+})
+
+test.concurrent('deploy warns of schedules that mislead, and shows the next times of new and changed jobs', async ({
+  expect,
+}) => {
+  const jobs = {
+    london: { command: 'true', schedule: '0 3 * * *', timezone: 'BST' },
+    six: { command: 'true', schedule: '0 3 * * * *' },
+    past: { command: 'true', schedule: '0 0 3 * * * 2020' },
+  }
+  const placement = { hosts: ['n0'] }
+  const first = await release('mail', 'v1', { jobs, placement })
+  expectExit(first, 0)
+  expect(first.stderr).toMatch(/deploy.yaml:\d+: jobs.london.timezone BST is read as Asia\/Dhaka/)
+  expect(first.stderr).toMatch(/jobs.six.schedule .* has six fields.* 1h apart; write "0 3 \* \* \*" if/)
+  expect(first.stderr).toMatch(/jobs.past.schedule .* never comes again/)
+  expect(first.stdout.match(/^job \w+/gm)).toEqual(['job london', 'job six'])
+
+  const london = { ...jobs.london, timezone: 'Europe/London' }
+  const second = await release('mail', 'v2', { jobs: { london, six: jobs.six }, placement }, '--dry-run')
+  expect(second.stderr).not.toContain('london')
+  expect(second.stdout.match(/^job .*/gm)).toEqual([
+    expect.stringMatching(/^job london runs next at (\w{3} \d{4}-\d\d-\d\d 03:00,? ){3}\(Europe\/London\)$/),
+  ])
 })
 
 test('the preDeploy command keeps running if the daemon is killed, and the deploy completes', async ({ expect }) => {

@@ -8,7 +8,15 @@ import { afterAll, beforeAll, test, vi } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { runSession } from '../../../cli/apps/jobs/session.ts'
 import { createContext } from '../../../cli/context.ts'
-import { formatKeyFile, generateKeyPair, type KeyPair, open, RUN_ORDER, sign } from '../../../protocol/index.ts'
+import {
+  EXEC_ORDER,
+  formatKeyFile,
+  generateKeyPair,
+  type KeyPair,
+  open,
+  RUN_ORDER,
+  sign,
+} from '../../../protocol/index.ts'
 import { isRunning } from '../../compat/support.ts'
 import { type Daemon, FLEETCTL, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { openPty } from '../../support/pty.ts'
@@ -37,9 +45,11 @@ beforeAll(async () => {
     await host.ctl('secret', 'set', 'SHOP_TOKEN', '--group', 'web', '--from-file', value, '--allow-host', 'n1'),
     0,
   )
-  const run = { command: 'exec sleep 3600', env: { MODE: 'live' }, secrets: ['SHOP_TOKEN'] }
+  const command = 'echo $$ > "$FLEET_DATA/pid"; exec sleep 3600'
+  const run = { command, env: { MODE: 'live' }, secrets: ['SHOP_TOKEN'] }
+  const jobs = { report: { command: 'echo "$SHOP_TOKEN" | tee -a "$FLEET_DATA/reports"', schedule: '@yearly' } }
   for (const name of ['shop', 'admin'])
-    expectExit(await deploy(host, writeFiles(join(box.dir, name), { name }), { name, group: 'web', run }), 0)
+    expectExit(await deploy(host, writeFiles(join(box.dir, name), { name }), { name, group: 'web', run, jobs }), 0)
 })
 afterAll(() => box?.close())
 
@@ -137,6 +147,39 @@ test.concurrent("a deployer's key runs commands in its own app only", async ({ e
   expect(refused).toMatchObject({ code: 5, stdout: '', stderr: expect.stringContaining('may not deploy admin') })
 })
 
+test.concurrent("exec has the running program's user, variables, directory, network and cgroup", async ({ expect }) => {
+  const describe = `
+    for pid in $$ $(cat "$FLEET_DATA/pid"); do
+      cd /proc/$pid; grep -E '^(Uid|Gid|Groups|NoNewPrivs|CapEff)' status; readlink cwd ns/net; cat cgroup
+      tr '\\0' '\\n' < environ | grep -Ev '^(FLEET_TASK|FLEET_RUN|PWD|SHLVL|_)=' | sort; echo ---
+    done; exit 9`
+  const { code, stdout } = await relay.ctl('exec', 'shop', '--', 'sh', '-c', describe)
+  const [own, program] = stdout.split('---\n')
+  expect(code).toBe(9)
+  expect(own).toContain(`SHOP_TOKEN=${SECRET}`)
+  expect(own).toBe(program)
+  expect((await host.ctl('audit', 'list')).stdout).toContain('the running instance of shop failed with exit code 9')
+})
+
+test.concurrent("exec and jobs run take a deployer's key for its own app only, and each order once", async ({
+  expect,
+}) => {
+  const ctl = (...args: string[]) => relay.ctl('--key', deployerKey, ...args)
+  const refused = { code: 5, stdout: '', stderr: expect.stringContaining('may not deploy admin') }
+  expect(await ctl('exec', 'admin', '--', 'cat', 'name')).toMatchObject(refused)
+  expect(await ctl('jobs', 'run', 'admin', 'report')).toMatchObject(refused)
+
+  const file = join(box.dir, 'saved.job')
+  expectExit(await ctl('jobs', 'run', 'shop', 'report', '--sign', file), 0)
+  expect(await ctl('jobs', 'run', '--approve', file)).toMatchObject({ code: 0, stdout: '[redacted]\n' })
+  expect(await ctl('jobs', 'run', '--approve', file)).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining('replayed'),
+  })
+  expect(readFileSync(join(host.dir, 'data/shop/reports'), 'utf8')).toBe(`${SECRET}\n`)
+  expect((await host.ctl('audit', 'list')).stdout).toContain('job report of shop succeeded')
+})
+
 test.concurrent('rejects unauthorized, expired, replayed and stolen run requests', async ({ expect }) => {
   const { fleet: id } = await host.json('info')
   const file = join(box.dir, 'saved.run')
@@ -155,6 +198,9 @@ test.concurrent('rejects unauthorized, expired, replayed and stolen run requests
   const admin = { ...order.body, app: 'admin', image: (await host.json('status', 'admin')).apps[0].target.digest }
   await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, admin, [fleet.key]))).rejects.toThrow(
     'may not deploy admin',
+  )
+  await expect(send(fleet.key, sign(EXEC_ORDER, id, order.clock, order.body, [fleet.key]))).rejects.toThrow(
+    'fleetd/run/1',
   )
   const expired = { ...order.body, notAfter: order.clock }
   await expect(send(fleet.key, sign(RUN_ORDER, id, order.clock, expired, [fleet.key]))).rejects.toThrow('expired')
@@ -191,6 +237,8 @@ test("fleetctl run requires an operator's consent in a protected group", async (
   const refused = { code: 5, stderr: expect.stringContaining('must first run: fleetctl node consent n1') }
   await applyPolicy({ web: { protected: true } })
   expect(await run()).toMatchObject(refused)
+  expect(await host.ctl('exec', 'shop', '--', 'true')).toMatchObject(refused)
+  expect(await host.ctl('jobs', 'run', 'shop', 'report')).toMatchObject(refused)
   expectExit(await host.ctl('node', 'consent', 'n1', '--ttl', '1h'), 0)
   expectExit(await run(), 0)
 
@@ -228,4 +276,12 @@ test('a command requires a second operator when the signature threshold is two',
   expect((await host.ctl('run', 'shop', '--sign', file, '--', 'cat', 'name')).stdout).toContain('1 of 2 signatures')
   const approved = await host.ctl('--key', secondKey, 'run', '--approve', file)
   expect(approved).toMatchObject({ code: 0, stdout: 'shop', stderr: expect.stringContaining('["cat","name"]') })
+
+  expect(await host.ctl('jobs', 'run', 'shop', 'report')).toMatchObject({ code: 5, stdout: '' })
+  expectExit(await host.ctl('exec', 'shop', '--sign', `${file}.exec`, '--', 'cat', 'name'), 0)
+  expectExit(await host.ctl('--key', secondKey, 'run', '--approve', `${file}.exec`), 2)
+  expect(await host.ctl('--key', secondKey, 'exec', '--approve', `${file}.exec`)).toMatchObject({
+    code: 0,
+    stdout: 'shop',
+  })
 })

@@ -82,6 +82,7 @@ export function useEngineHost(kind: EngineKind, options: Partial<DaemonOptions> 
 
   return {
     daemon: () => host,
+    operatorKey: () => box.operatorKey,
     async restartDaemon(changes?: Partial<DaemonOptions>): Promise<void> {
       host = await host.restart(changes)
     },
