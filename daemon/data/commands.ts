@@ -32,11 +32,12 @@ async function runBeside(
     )
 }
 
+/** Closes `to` even if the command cannot be started, since its reader would wait for ever. */
 export const dumpInto = (app: DataApp, to: Writable, signal: AbortSignal): Promise<void> =>
   runBeside(app, 'dump', signal, ({ stdin, stdout }) => {
     stdin.end()
     return pipeline(stdout, to)
-  })
+  }).finally(() => to.end())
 
 export const loadFrom = (app: DataApp, from: Readable, signal: AbortSignal): Promise<void> =>
   runBeside(app, 'load', signal, ({ stdin, stdout }) => {
