@@ -1,8 +1,9 @@
 import { storedVersion } from '../../protocol/input/names.ts'
-import { collect, countOrShare, duration, lineCount, reason, sinceTime, version } from '../input/values.ts'
+import { collect, lineCount, sinceTime, version } from '../input/values.ts'
 import { type Flag, flagsUnder, forApp, type Spec } from '../spec.ts'
 import { ENV, withEnv } from './env-flag.ts'
 import { GROUP } from './group-flag.ts'
+import { HEALTH_FLAGS, ROLLOUT, ROLLOUT_FLAGS, ROLLOUT_OPTIONS } from './rollout-flags.ts'
 import { status } from './status/status.ts'
 
 const load = () => import('./index.ts')
@@ -21,30 +22,6 @@ const COMPOSE: readonly Flag[] = flagsUnder('Compose options', [
   { flags: '--no-import-secrets', help: 'use the stored secrets, whatever .env files say' },
   { flags: '--pull', help: 'take the newest image of each tag from its registry' },
   { flags: '--remove-orphans', help: "undeploy the stack's apps that the project no longer has" },
-])
-const ROLLOUT_OPTIONS = 'Rollout options'
-const ROLLOUT: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
-  { flags: '--detach', help: 'start the rollout and return without waiting for it' },
-  { flags: '--no-copy', help: 'do not wait for the image to be replicated to a second member' },
-  { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
-  { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
-])
-const ROLLOUT_FLAGS: readonly Flag[] = flagsUnder(ROLLOUT_OPTIONS, [
-  {
-    flags: '--max-unavailable <n>',
-    help: 'number or percentage of hosts that may be down at once (default: as last deployed)',
-    parse: countOrShare,
-  },
-  {
-    flags: '--min-healthy <time>',
-    help: 'how long each host must stay healthy (default: as last deployed)',
-    parse: duration,
-  },
-  {
-    flags: '--deadline <time>',
-    help: 'time limit for each host to become healthy and stay so for --min-healthy (default: as last deployed)',
-    parse: duration,
-  },
 ])
 const EXPORT: Flag = {
   flags: '--export <file>',
@@ -156,6 +133,22 @@ export const APPS: readonly Spec[] = [
     example: `fleetctl restart shop
     also applies run settings that changed in a host's own configuration`,
     load: async () => forApp(withEnv((await load()).restart)),
+  },
+  {
+    usage: 'stop <app|stack>',
+    summary: 'Stop an app until you start it, keeping its hosts and data',
+    flags: [GROUP, ENV, STACK, FORCE, ...ROLLOUT],
+    example: `fleetctl stop shop
+    stops it on all hosts at once; a stack's apps stop before those that they depend on`,
+    load: async () => forApp(withEnv((await load()).stop)),
+  },
+  {
+    usage: 'start <app|stack>',
+    summary: 'Start an app that was stopped',
+    flags: [GROUP, ENV, STACK, ...HEALTH_FLAGS, ALLOW_DATA_LOSS, ...ROLLOUT],
+    example: `fleetctl start shop
+    does not run preDeploy; exits with 3 if the app does not become healthy, and leaves it stopped`,
+    load: async () => forApp(withEnv((await load()).start)),
   },
   {
     usage: 'rollback <app|stack>',

@@ -4,4 +4,4 @@
 export { move } from './operate/move.ts'
 export { restart } from './operate/operate.ts'
 export { scale } from './operate/scale.ts'
-export { deploy, rollback, undeploy } from './stack/index.ts'
+export { deploy, rollback, start, stop, undeploy } from './stack/index.ts'

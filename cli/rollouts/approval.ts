@@ -3,7 +3,9 @@ import {
   type Authority,
   approvalsMissing,
   FleetError,
+  isStop,
   isUndeployment,
+  keepsProgram,
   type Order,
   type Plan,
   type RolloutStatusView,
@@ -24,11 +26,17 @@ const RESUBMIT_FOR_MS = 30_000
 const RESUBMIT_PAUSE_MS = 3_000
 
 /** Describes the effects of a plan beyond installing its image: removal, restart, preDeploy, data and placement. */
-function effectsOf({ layer, version, purpose, placement, preDeploy, restores = [], moves = [] }: Plan): string[] {
+function effectsOf(plan: Plan): string[] {
+  const { layer, version, purpose, placement, preDeploy, restores = [], moves = [] } = plan
   if (isUndeployment(version))
     return [`removes ${layer} and ${version.endsWith(`:${UNDEPLOY_VERSIONS.purge}`) ? 'deletes' : 'keeps'} its data`]
-  if (purpose === 'restart') return [`restarts ${layer}`]
+  const verb = isStop(version)
+    ? 'stops'
+    : keepsProgram(plan)
+      ? 'starts or restarts'
+      : purpose === 'restart' && 'restarts'
   return [
+    ...(verb ? [`${verb} ${layer}`] : []),
     ...(preDeploy === true ? ["runs the release's preDeploy command first"] : []),
     ...restores.map(
       ({ app, node, snapshot }) => `replaces the data of ${app} on node ${node} with snapshot ${snapshot.slice(0, 8)}`,

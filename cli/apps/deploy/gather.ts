@@ -11,6 +11,7 @@ import type { Source } from '../file/source.ts'
 import { findApp } from '../group.ts'
 import { deployedEarlier } from '../legacy/earlier-release.ts'
 import { requireCurrentDaemon } from '../legacy/old-daemon.ts'
+import { withoutStop } from '../operate/derive.ts'
 import { placementOf, placementToSend } from '../operate/placement.ts'
 import { leftRunning } from '../status/misplaced.ts'
 import { assertCertificatesExist, hasDomains } from './domains.ts'
@@ -72,7 +73,8 @@ export async function gatherFacts(
 ): Promise<Facts> {
   const { file, group, release } = request
   const app = await findApp(context, release.layer, group)
-  const running = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
+  const target = app?.target == null ? undefined : await manifestOf(context, app.target.digest)
+  const running = target && withoutStop(target)
   const built = manifestFor(request, source, options, running)
   const { stack } = release.run
   const plainName = app === undefined && typeof stack === 'string' && settings.nameInStack(release.layer, stack)

@@ -1,7 +1,7 @@
 // Reports a rollout's progress and outcome in terms of the app and its hosts.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type AppHost, type AppView, isUndeployment, type RolloutStatusView } from '../../../protocol/index.ts'
+import { type AppHost, type AppView, isStop, isUndeployment, type RolloutStatusView } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { plain, plural } from '../../output/text.ts'
 import { flagsFor } from '../../rollouts/find.ts'
@@ -18,12 +18,25 @@ const MAX_LISTED = 5
 const MAX_RECOVERY_MS = 30_000
 const POLL_MS = 500
 
-/** `run` is the deploy of a one-shot app. */
-export type Action = 'deploy' | 'run' | 'rollback' | 'restart' | 'scaling' | 'move' | 'removal' | 'local plan'
+/** `run` is the deploy of a one-shot app, and `update` gives an app new secrets. */
+export type Action =
+  | 'deploy'
+  | 'run'
+  | 'rollback'
+  | 'restart'
+  | 'stop'
+  | 'start'
+  | 'update'
+  | 'scaling'
+  | 'move'
+  | 'removal'
+  | 'local plan'
 
+/** To a host, a stop or a removal is the start of a release that runs nothing. */
+const STOPPING: Report['wording'] = { brief: true, entered: {}, slow: { starting: 'stopping' }, done: 'stopped' }
 const WORDINGS: Partial<Record<Action, Report['wording']>> = {
-  // To a host, a removal is the start of a release that runs nothing.
-  removal: { brief: true, entered: {}, slow: { starting: 'stopping' }, done: 'stopped' },
+  stop: STOPPING,
+  removal: STOPPING,
   run: { brief: true, entered: {}, done: 'completed' },
 }
 
@@ -97,6 +110,7 @@ function successOf(app: string, action: Action, status: RolloutStatusView): stri
   const { image, ok, total, failed } = status
   const hosts = `${ok === total ? '' : `${ok} of `}${plural(total, 'host')}${failed === 0 ? '' : `, ${failed} failed`}${skippedText(status)}`
   if (action === 'run') return `${image?.version ?? app} has run`
+  if (isStop(image?.version ?? null)) return `${app} is stopped on ${hosts}`
   if (action === 'removal') return `${app} was removed from ${hosts}`
   return `${image?.version ?? app} ${action === 'restart' ? 'was restarted' : 'runs'} on ${hosts}`
 }
@@ -140,6 +154,7 @@ async function healthOf(
   const app = await appAfterRollback(context, name, status.group).catch(() => undefined)
   if (app?.target == null) return { lines: [`the health of ${name} is unknown; see "fleetctl status ${name}"`] }
   if (isUndeployment(app.target.version)) return { lines: [`${name} is undeployed again`] }
+  if (app.stopped !== undefined) return { lines: [`${name} stays stopped`] }
   const hosts = app.hosts.filter(({ standing }) => standing?.state !== 'unselected')
   const back = `${imageName(app.target)} is ${failedInPreDeploy(status) ? 'still in place' : 'back'}`
   if (app.healthy > 0 && app.healthy === hosts.length)

@@ -1,4 +1,11 @@
-import { type AppHost, type AppView, type Digest, FleetError, type Manifest } from '../../../protocol/index.ts'
+import {
+  type AppHost,
+  type AppView,
+  type Digest,
+  FleetError,
+  type Manifest,
+  stoppedIn,
+} from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import { warnOfIgnored } from '../../input/flag-warnings.ts'
 import { findNode } from '../../nodes/find.ts'
@@ -17,6 +24,7 @@ import { announce, appReport } from '../deploy/report.ts'
 import { isUnderWay, rollOut, withAppDefaults } from '../deploy/roll-out.ts'
 import { rolloutToSupersede } from '../deploy/supersede.ts'
 import { endsByItself, findApp, requireApp, settledTarget } from '../group.ts'
+import { warnOfOldSecrets } from '../secrets/outdated.ts'
 import { carryOut, checkExport, isLocal } from './carry-out.ts'
 import { prepareRemoval } from './removal.ts'
 
@@ -69,6 +77,9 @@ export async function restart(
       `nothing to restart: ${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
     )
   const manifest = await requireManifest(context, target)
+  if (stoppedIn(manifest) !== undefined)
+    throw new FleetError('refused', `${name} is stopped; start it with "fleetctl start ${name}"`)
+  await warnOfOldSecrets(context, app, manifest)
   const scope = { group, layer: name, restart: true, only: only?.id, allowDataLoss: flags.allowDataLoss }
   const asked = await preflight(context, scope, manifest)
   const hosts = asked.filter(({ node }) => running.some(host => host.node === node))
@@ -177,8 +188,8 @@ function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): I
 }
 
 /** Finds a release by version, `name:version` or digest prefix. If several share a version, the newest wins. */
-function releaseNamed({ app, group, target, earlier }: AppView, text: string): Image {
-  const known = [...(target === null ? [] : [target]), ...earlier]
+function releaseNamed({ app, group, target, stopped, earlier }: AppView, text: string): Image {
+  const known = [...(target === null ? [] : [stopped ?? target]), ...earlier]
   const image =
     known.find(({ version }) => version === text || version?.endsWith(`:${text}`)) ??
     known.find(({ digest }) => text.length >= 6 && digest.startsWith(text))

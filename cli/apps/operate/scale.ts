@@ -77,7 +77,7 @@ export async function scale(
 function parseReplicas(app: string, text: string): number {
   const count = /^\d+$/.test(text) ? Number(text) : Number.NaN
   if (count >= 1 && count <= LIMITS.replicas) return count
-  const remedy = count === 0 ? `; to stop the app, run "fleetctl undeploy ${app}"` : ''
+  const remedy = count === 0 ? `; to stop the app, run "fleetctl stop ${app}"` : ''
   throw new FleetError(
     'bad-input',
     `expected a number of replicas from 1 to ${LIMITS.replicas}, not "${text}"${remedy}`,

@@ -3,6 +3,7 @@ import type { Context } from '../../context.ts'
 import { short } from '../../output/text.ts'
 import { assertOperator } from '../../trust/authority.ts'
 import { signerOf } from '../../trust/signer.ts'
+import { describeOutdated } from './outdated.ts'
 import { deliveryLines, describeDeliveries, removeSecret, storeSecret } from './store.ts'
 import { chooseHosts, findSecret, type HostOptions, type ScopeOptions } from './target.ts'
 import { readValue, type ValueOptions } from './value.ts'
@@ -19,13 +20,15 @@ export async function set(
   )
   const title = `set secret ${secretTitle(name)} in group ${group}, version ${short(result.version)}`
   const shown = splitSecretName(name)
-  context.show({ group, ...result, ...shown }, () =>
-    [title, ...describeDeliveries(result.hosts, group, 'set the secret again')].join('\n'),
+  const { lines, ...outdated } = await describeOutdated(context, group, [name])
+  context.show({ group, ...result, ...shown, ...outdated }, () =>
+    [title, ...describeDeliveries(result.hosts, group, 'set the secret again'), ...lines].join('\n'),
   )
   if (value.length < MIN_REDACTED_LENGTH)
     context.terminal.stderr.write(
       `This value is shorter than ${MIN_REDACTED_LENGTH} characters, so it is not redacted in logs.\n`,
     )
+  if (lines.length > 0) return
   context.hint(
     shown.stack === undefined
       ? `An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`

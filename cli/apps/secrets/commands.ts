@@ -1,15 +1,17 @@
 import { collect } from '../../input/values.ts'
 import type { Flag, Group } from '../../spec.ts'
 import { ENV, withEnv } from '../env-flag.ts'
+import { ROLLOUT, ROLLOUT_FLAGS } from '../rollout-flags.ts'
 
 const GROUP: Flag = {
   flags: '--group <group>',
   help: "the secret's group (default: the group in ./deploy.yaml or the Compose file, or the only group)",
 }
 
+const NO_STACK: Flag = { flags: '--no-stack', help: "the group's secret, even in the directory of a Compose project" }
 const STACK: readonly Flag[] = [
   { flags: '--stack <stack>', help: "a stack's own secret (default: the Compose project in this directory)" },
-  { flags: '--no-stack', help: "the group's secret, even in the directory of a Compose project" },
+  NO_STACK,
 ]
 
 const HOSTS: readonly Flag[] = [
@@ -31,7 +33,7 @@ export const SECRET: Group = {
   commands: [
     {
       usage: 'set <name>',
-      summary: 'Set a secret from standard input or a file. The next deploy rolls it out',
+      summary: 'Set a secret from standard input or a file. Apps keep the old value until you apply it',
       flags: [
         GROUP,
         ...STACK,
@@ -52,6 +54,25 @@ export const SECRET: Group = {
       example: `fleetctl secret import .env --stack shop
   sops -d prod.env | fleetctl secret import - --stack shop --group prod`,
       load: async () => withEnv((await import('./import.ts')).importFile, { takesApp: false }),
+    },
+    {
+      usage: 'apply [app|stack|secret]',
+      summary: 'Restart the apps that have an old value of a secret, with the new one',
+      flags: [
+        GROUP,
+        { flags: '--all', help: 'every app of the group that has an old value' },
+        { flags: '--stack <stack>', help: "this stack's apps or, with a secret's name, this stack's secret" },
+        NO_STACK,
+        ENV,
+        { flags: '--dry-run', help: 'show what would change, and change nothing' },
+        ...ROLLOUT_FLAGS,
+        ...ROLLOUT,
+      ],
+      example: `fleetctl secret apply shop
+    needs no source files; "fleetctl rollback shop" brings the old values back
+  fleetctl secret apply DATABASE_URL
+    updates every app that has an old value of this secret`,
+      load: async () => withEnv((await import('./apply.ts')).apply, { takesApp: false }),
     },
     {
       usage: 'list',

@@ -7,6 +7,7 @@ import { printWarnings } from '../../output/warnings.ts'
 import { signerOf } from '../../trust/signer.ts'
 import { envFileSecrets } from '../compose/index.ts'
 import { compareSecrets, type SecretState } from './compare.ts'
+import { describeOutdated } from './outdated.ts'
 import { describeDeliveries, hostsGrantedTo, type Recipients, sendAll } from './store.ts'
 import { chooseHosts, findScope, type HostOptions, type ScopeOptions, storedNameIn } from './target.ts'
 import { assertStorable, decodeText, readFile } from './value.ts'
@@ -48,14 +49,17 @@ export async function importFile(context: Context, file: string, options: ScopeO
     return names.length === 0 ? [] : `  ${title}: ${names.join(', ')}`
   })
   const changed = [...having('different'), ...having('unknown')]
-  context.show({ group, stack, added: having('missing'), changed, unchanged: having('same'), hosts }, () =>
+  const stored = [...values.keys()].map(name => storedNameIn(stack, name))
+  const { lines: remedy, ...outdated } = await describeOutdated(context, group, stored)
+  context.show({ group, stack, added: having('missing'), changed, unchanged: having('same'), hosts, ...outdated }, () =>
     [
       `set ${due.length} of ${plural(values.size, 'secret')} of ${owner}`,
       ...lines,
       ...describeDeliveries(hosts, group, 'import the file again'),
+      ...remedy,
     ].join('\n'),
   )
-  if (due.length > 0) context.hint('Apps get the new values with their next "fleetctl deploy".')
+  if (due.length > 0 && remedy.length === 0) context.hint('Apps get the new values with their next "fleetctl deploy".')
 }
 
 function storedAt(place: string, stack: string | undefined, name: string): string {

@@ -88,7 +88,11 @@ function stepsOf(decided: readonly Decided[]): Step[] {
     return rollout === undefined ? [] : { rollout, keep: writesData(each.facts.release, each.facts.app) }
   })
   const changing = new Set(rollouts.map(({ rollout }) => rollout.layer))
-  return rollouts.map(step => ({ ...step, after: awaitedAmong(graph, changing, step.rollout.layer) }))
+  return rollouts.map(step => ({
+    ...step,
+    after: awaitedAmong(graph, changing, step.rollout.layer),
+    dependsOn: graph.get(step.rollout.layer),
+  }))
 }
 
 /** An unchanged service is restarted if it has `restart: true` for a dependency that changes. */

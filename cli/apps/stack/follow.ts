@@ -53,7 +53,7 @@ export async function followStack(
     if (last!.phase === 'done') return 0
     return actions === 'undone'
       ? reportUndone(context, last!)
-      : await reportFailure(context, last!, new Set(followers.keys()))
+      : await reportFailure(context, last!, new Set(followers.keys()), actions)
   } catch (error) {
     if (context.signal.aborted) context.hint(`The daemons carry on; follow them with: fleetctl status ${start.stack}`)
     throw error
@@ -126,11 +126,16 @@ function lineFor(
 const complain = ({ terminal }: Context, text: string): void =>
   void terminal.stderr.write(`${plain(`fleetctl: ${text}`)}\n`)
 
-async function reportFailure(context: Context, deploy: StackDeployView, begun: ReadonlySet<string>): Promise<number> {
+async function reportFailure(
+  context: Context,
+  deploy: StackDeployView,
+  begun: ReadonlySet<string>,
+  actions: ReadonlyMap<string, Action>,
+): Promise<number> {
   const { stack, group, steps } = deploy
   const failed = steps.filter(({ state }) => state === 'failed').map(({ app }) => app)
   complain(context, `stack ${stack} failed at ${listed(failed.map(app => serviceOf(stack, app)))}`)
-  for (const line of outcomesOf(deploy, app => begun.has(app))) context.terminal.stderr.write(`${line}\n`)
+  for (const line of outcomesOf(deploy, app => begun.has(app), actions)) context.terminal.stderr.write(`${line}\n`)
   const { phase } = await readRollout(context, { group, app: failed[0]! })
   return phase === 'rolled-back' ? ROLLED_BACK : phase === 'paused' ? PAUSED : 1
 }

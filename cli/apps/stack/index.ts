@@ -3,3 +3,4 @@
 
 export { deploy } from './deploy.ts'
 export { rollback, undeploy } from './operate.ts'
+export { start, stop } from './stop.ts'

@@ -12,16 +12,23 @@ import { announce } from '../deploy/report.ts'
 import { optionsOfLastDeploy } from '../deploy/roll-out.ts'
 import * as oneApp from '../operate/operate.ts'
 import { prepareRemoval } from '../operate/removal.ts'
+import { prepareStart } from '../operate/stop.ts'
+import { stepRollout } from '../operate/switch.ts'
 import { findStack, type NameFlags, type Stack, serviceOf } from './find.ts'
 import { followStack } from './follow.ts'
+import { neighboursOf, orderOf } from './order.ts'
 import { assertSignsAlone, runSteps, stillRunningError, unfinishedDeploy } from './start.ts'
 import { type Awaited, type Step, writesData } from './steps.ts'
 
 type Flags = ExportOptions & NameFlags
 
-const isDeployed = ({ target }: AppView): boolean => target !== null && !isUndeployment(target.version)
+export const isDeployed = ({ target }: AppView): boolean => target !== null && !isUndeployment(target.version)
 
-async function signerFor(context: Context, { name }: Stack, flags: Flags & { readonly to?: string }): Promise<Signer> {
+export async function signerForStack(
+  context: Context,
+  { name }: Stack,
+  flags: Flags & { readonly to?: string },
+): Promise<Signer> {
   const unusable = (['sign', 'export', 'to'] as const).find(flag => flags[flag] !== undefined)
   if (unusable !== undefined)
     throw new FleetError('bad-input', `--${unusable} cannot be used with the stack ${name}; name one of its apps`)
@@ -49,20 +56,6 @@ export async function removalStep(
   return { rollout, after: new Map(), keep: purge === true }
 }
 
-/** Returns the apps that an app waited for in the deploy that last changed it. With `isReversed`, those that waited for it. */
-function neighboursOf(app: AppView, apps: readonly AppView[], isReversed: boolean): Awaited {
-  const until = (a: AppView, b: AppView) =>
-    (['healthy', 'started'] as const).find(kind =>
-      a.stack?.lastChange?.after[kind].includes(b.stack?.lastChange?.generation ?? 0),
-    )
-  return new Map(
-    apps.flatMap(other => {
-      const kind = isReversed ? until(other, app) : until(app, other)
-      return kind === undefined ? [] : [[other.app, kind] as const]
-    }),
-  )
-}
-
 export async function undeploy(
   context: Context,
   name: string,
@@ -72,14 +65,20 @@ export async function undeploy(
   // With --purge, also look for undeployed apps, because their data can still be deleted.
   const stack = await findStack(context, name, given, flags.purge === true)
   if (stack === undefined) return oneApp.undeploy(context, name, flags)
-  const signer = await signerFor(context, stack, flags)
+  const signer = await signerForStack(context, stack, flags)
   const running = await unfinishedDeploy(context, stack)
   if (running !== undefined) throw stillRunningError(running)
   const steps: Step[] = []
+  const deployed = stack.apps.filter(isDeployed)
+  const awaitedBy = orderOf(
+    deployed,
+    deployed.map(({ app }) => app),
+    'down',
+  )
   for (const app of stack.apps)
     steps.push({
       ...(await removalStep(context, signer, app, flags)),
-      after: neighboursOf(app, stack.apps.filter(isDeployed), true),
+      after: awaitedBy(app.app),
       keep: true,
     })
   announce(
@@ -95,7 +94,7 @@ export async function rollback(context: Context, name: string, given: Flags & on
   const { stack: _, withData, ...flags } = given
   const stack = await findStack(context, name, given, true)
   if (stack === undefined) return oneApp.rollback(context, name, { ...flags, ...(withData && { withData }) })
-  const signer = await signerFor(context, stack, flags)
+  const signer = await signerForStack(context, stack, flags)
   const running = await unfinishedDeploy(context, stack)
   if (running !== undefined && withData) throw stillRunningError(running)
   if (running !== undefined) return undo(context, signer, running, flags)
@@ -158,16 +157,39 @@ export async function rollback(context: Context, name: string, given: Flags & on
       keep: goFirst,
       after: new Map(waitingFor(goFirst ? [] : returning)),
     })
+  const all = await withStarts(context, signer, stack, ordered, flags)
   const names = (apps: readonly AppView[]): string => listed(apps.map(({ app }) => serviceOf(name, app)))
   const changes = [
     ...(returning.length > 0 ? [names(returning)] : []),
     ...(added.length > 0 ? [`removing ${names(added)}`] : []),
   ]
   announce(context, `rolling back the last deploy of stack ${name}: ${changes.join('; ')}`)
-  const run = (): Promise<number> => runSteps(context, signer, stack, { steps: ordered, detach: flags.detach })
+  const run = (): Promise<number> => runSteps(context, signer, stack, { steps: all, detach: flags.detach })
   const code = await (withData ? reportingRestores(context, stack.group, run) : run())
   if (code === 0 && !flags.detach) announce(context, `stack ${name} was rolled back`)
   return code
+}
+
+/** Like a deploy, a rollback leaves the whole stack running, since the apps that it brings back may need the others. */
+async function withStarts(
+  context: Context,
+  signer: Signer,
+  { apps }: Stack,
+  steps: readonly Step[],
+  flags: Flags,
+): Promise<readonly Step[]> {
+  if (!apps.some(({ stopped }) => stopped)) return steps
+  const all = [...steps]
+  for (const app of apps.filter(({ app, stopped }) => stopped && !steps.some(({ rollout }) => rollout.layer === app))) {
+    const rollout = await stepRollout(context, signer, (await prepareStart(context, signer, app))!, flags)
+    all.push({ rollout, after: new Map(), keep: true })
+  }
+  const running = all.flatMap(({ rollout }) => (rollout.action === 'removal' ? [] : rollout.layer))
+  const awaitedBy = orderOf(apps, running, 'up')
+  return all.map(step => {
+    const { layer } = step.rollout
+    return running.includes(layer) ? { ...step, after: new Map([...step.after, ...awaitedBy(layer)]) } : step
+  })
 }
 
 /** Undoes the unfinished rollouts of a deploy. The voters then treat it as failed, and send the rest back. */

@@ -19,7 +19,7 @@ import { announce } from '../deploy/report.ts'
 import { departuresOf, withAppDefaults } from '../deploy/roll-out.ts'
 import { mapApps, type Stack } from './find.ts'
 import { followStack } from './follow.ts'
-import { inOrder, type Step } from './steps.ts'
+import { type Awaited, inOrder, type Step } from './steps.ts'
 
 /** How often the plans are signed again because another app's plan has taken a generation. */
 const MAX_ATTEMPTS = 32
@@ -92,8 +92,9 @@ async function submit(
     // The oldest draft decides, so that the ledger refuses all of them if anything has started since.
     const first = Math.min(...drafts.map(({ plan }) => plan.generation))
     const now = Date.now() as Millis
-    const plans = steps.map(({ positions: after, keep }, at) => {
-      const stack = { name: place.name, first, plans: steps.length, after, ...(keep && { keep }) }
+    const plans = steps.map(({ positions: after, dependsOn, keep }, at) => {
+      const part = { after, ...(dependsOn && { dependsOn: byKind(dependsOn) }), ...(keep && { keep }) }
+      const stack = { name: place.name, first, plans: steps.length, ...part }
       return signPlan(signer, { ...drafts[at]!.plan, generation: first + at, stack }, now)
     })
     try {
@@ -107,6 +108,11 @@ async function submit(
       drafts = again
     }
   }
+}
+
+function byKind(awaited: Awaited): { healthy: string[]; started: string[] } {
+  const having = (wanted: string): string[] => [...awaited].flatMap(([app, kind]) => (kind === wanted ? app : []))
+  return { healthy: having('healthy'), started: having('started') }
 }
 
 /** Submitting the same plans again is safe, because a ledger starts a plan only once. */

@@ -9,6 +9,8 @@ export interface Step {
   readonly rollout: Rollout
   /** May also name apps that have no step, which are ignored. */
   readonly after: Awaited
+  /** All apps that it depends on, which the plan records for later commands. */
+  readonly dependsOn?: Awaited | undefined
   /** The app stays on its new release if another fails. */
   readonly keep: boolean
 }

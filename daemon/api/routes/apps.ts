@@ -13,6 +13,7 @@ import {
   isReachable,
   LIMITS,
   type Preflight,
+  type Release,
   settings,
   toFleetError,
 } from '../../../protocol/index.ts'
@@ -29,6 +30,7 @@ import {
   assertNameIsFree,
   canBeAsked,
   type Inquiry,
+  outdatedSecretsIn,
   rolloutHosts,
   selectorOf,
   sharedUsersOn,
@@ -52,7 +54,7 @@ const CATCHES_UP = '; it catches up with the rollout when it returns'
 
 type Verdict = Omit<CheckedHost, 'node' | 'name'>
 
-export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<keyof typeof APP_ROUTES> {
+export function appHandlers({ node, cluster, host, rollouts }: ServerDeps): Handlers<keyof typeof APP_ROUTES> {
   const { groups, plans, appPeers } = rollouts
   const { members, list } = memberFinder(cluster)
   const present = (): MemberSnapshot[] => list().filter(({ status }) => status !== 'left')
@@ -138,7 +140,8 @@ export function appHandlers({ node, cluster, rollouts }: ServerDeps): Handlers<k
     const members = listed.filter(each => each.group === group && (isReachable(each) || !isWrittenOff(value, each.id)))
     const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
     const domainsOf = domainViews({ value, members, manifest: appPeers.manifest, ingress: rollouts.ingress }, signal)
-    const state = { ...common, value, members, statusOf, domainsOf, plan: plans.get }
+    const outdatedSecrets = (release: Release) => outdatedSecretsIn(host.secrets).of(release, group, value.generation)
+    const state = { ...common, value, members, statusOf, domainsOf, outdatedSecrets, plan: plans.get }
     const shared = await appStatuses(state, filter, appPeers, signal)
     return [...shared.filter(({ app }) => !local.some(([name]) => name === app)), ...own.flat()]
   }

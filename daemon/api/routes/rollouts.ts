@@ -70,11 +70,7 @@ export function rolloutHandlers(deps: ServerDeps) {
       const { reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer
-        ? {
-            selects: await selectorOf(release),
-
-            ...requirementsOf(stored.manifest.kind, release),
-          }
+        ? { selects: await selectorOf(release), ...requirementsOf(stored.manifest.kind, release) }
         : undefined
       const { roster, followsIrreversible, ...draft } = await rollouts.draft(
         group,

@@ -14,6 +14,7 @@ import {
 import { type App, appsOf, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isTrusted, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import { outdatedSecretsIn } from '../../rollout/apps/index.ts'
 import { declaredBy } from '../../rollout/ingress/index.ts'
 import type { ServerDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -175,7 +176,9 @@ export function secretHandlers(deps: ServerDeps): Handlers<keyof typeof SECRET_R
           await assertAddsNoHost(deps, entry.statement.body, signal)
       })
       const { id, body: secret } = entry.statement
-      return { name: secret.name, version: id, hosts: await host.secrets.publish(entry, signal) }
+      const hosts = await host.secrets.publish(entry, signal)
+      outdatedSecretsIn(host.secrets).changed(group)
+      return { name: secret.name, version: id, hosts }
     },
   }
 }

@@ -3,6 +3,7 @@
 export { assertMayAddAliases } from './alias-owners.ts'
 export { AS_ASKED, createIsolation } from './isolation.ts'
 export { observeLayer } from './observe.ts'
+export { outdatedSecretsIn } from './outdated-secrets.ts'
 export { type AppPeers, canBeAsked, createAppPeers, type Inquiry } from './peers.ts'
 export { createPortSurvey } from './port-survey.ts'
 export { createPreflight } from './preflight.ts'

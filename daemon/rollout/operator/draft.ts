@@ -100,8 +100,9 @@ export async function draftOf(
   const isPresent = (member: Member): boolean =>
     isReachable(member) && selected.has(member.id) && placed.hosts.has(member.id) && !isWrittenOff(app, member.id)
   const takesAway = coordination === 'local' || (release !== undefined && !members.some(isPresent))
-  // An app can be stopped and started while all its hosts are down. The first that returns, or takes over, does it.
-  const takesFailed = takesAway && coordination !== 'local' && (isStop === true || isStopped(app))
+  // Hosts that are down hold up no stop or start. If all are down, the first that returns or takes over does it.
+  const ignoresDown = isStop === true || isStopped(app)
+  const takesFailed = takesAway && coordination !== 'local' && ignoresDown
   const isEligible = (member: Member): boolean =>
     isReachable(member) || takesFailed || (takesAway && (member.status === 'away' || member.status === 'overdue'))
   const roster: Draft['roster'][number][] = []
@@ -155,7 +156,7 @@ export async function draftOf(
     .map(({ id, name }) => ({ node: id, name }))
   const replacesAny = roster.some(({ digest }) => digest !== null)
   const usesBudget = (member: Member): boolean =>
-    !perApp || (replacesAny && hasLayer(member) && placed.hosts.has(member.id))
+    !perApp || (replacesAny && !ignoresDown && hasLayer(member) && placed.hosts.has(member.id))
   const expiringBarriers = expiringBarriersOf(app, plans, members, roster)
   return {
     group,

@@ -4,7 +4,9 @@ import {
   FleetError,
   isDeployerPlan,
   isNodeVerb,
+  isPinned,
   type Millis,
+  millis,
   type NodeId,
   type Order,
   openOrder,
@@ -20,6 +22,7 @@ import {
   type AppState,
   appState,
   isOver,
+  isStopped,
   type LedgerAction,
   type LedgerValue,
   needsAnything,
@@ -168,7 +171,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const isNeeded = placement != null || (placement === null && release !== undefined && needsAnything(release))
     if (isNeeded) await init.requirements.load(value)
     if (placement != null) assertPerApp('placement', value, members.all())
-    return placeIn(viewOf(value), scope, signal)
+    // The voters leave a stopped app on a lost host, so the plan that starts it does the failover that is due.
+    const failsOver = isStopped(appState(value, scope.layer)) && !isPinned(placement)
+    return placeIn({ ...viewOf(value), ...(failsOver && { watchingSince: millis(0) }) }, scope, signal)
   }
 
   /** Verifies a submitted plan, and runs `start` with it. Audits a refusal. */

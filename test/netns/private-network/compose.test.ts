@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { expectExit } from '../../process/deploy/fleet.ts'
 import { writeFiles } from '../../support/containers.ts'
 import { FLEETD } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { spawnWithin } from '../../support/isolated-host.ts'
 import { lacks } from '../../support/needs.ts'
 import { type Machine, SITE_NEEDS, Site, SOON } from './site.ts'
@@ -101,4 +102,52 @@ describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose projec
     expectExit(await host.daemon.ctl('restart', 'shop-db', '--min-healthy', '200ms'), 0)
     await expect.poll(visit, SOON).toBe('3')
   })
+
+  test.runIf(FULL)('stops and starts in the order of its dependencies, and keeps its data', async () => {
+    const project = join(site.box.dir, 'cafe')
+    const deploy = async (port: number) => {
+      const compose = `${PROJECT['compose.yaml'].replace('8080', `${port}`)}x-fleet: { rollout: { minHealthy: 200ms } }\n`
+      await writeFiles(project, { ...PROJECT, 'compose.yaml': compose })
+      await type(`fleetctl deploy --import-secrets ${project}`)
+    }
+    const visitOn = (port: number) => outside.get(`http://${host.address}:${port}/cgi-bin/visits`)
+    const containers = () => host.sh('podman ps --format {{.Names}}').match(/cafe-\w+/g) ?? []
+    await deploy(8081)
+    // This deploy leaves db alone, so its own order says nothing about the dependency.
+    await deploy(8082)
+    expect([await visitOn(8082), containers().length]).toEqual(['1', 2])
+
+    expect(await type('fleetctl stop cafe')).toMatch(/db +waiting for web\n.*stack cafe is stopped/s)
+    expect(containers()).toEqual([])
+    await expect.poll(() => host.sh('getent hosts instances.db.cafe.stack.fleet || :'), SOON).toBe('')
+    expect(await type('fleetctl start cafe')).toMatch(/web +waiting for db\n.*stack cafe runs/s)
+    await expect.poll(() => visitOn(8082), SOON).toBe('2')
+
+    expect(await type('fleetctl stop cafe; fleetctl rollback cafe')).toContain(
+      'rolling back the last deploy of stack cafe: web',
+    )
+    await expect.poll(() => visitOn(8081), SOON).toBe('3')
+  })
+
+  test.runIf(FULL)(
+    "a stack's new secret replaces the group's in all its apps, and a rollback brings that back",
+    async () => {
+      const project = join(site.box.dir, 'notes')
+      const service = `    image: redis:7
+    command: [sh, -c, 'busybox wc -c </run/secrets/TOKEN; exec busybox sleep 600']
+    secrets: [TOKEN]
+    stop_signal: SIGKILL`
+      await writeFiles(project, {
+        'compose.yaml': `services:\n  a:\n${service}\n  b:\n${service}\n    depends_on: [a]\nsecrets: { TOKEN: { external: true } }\nx-fleet: { rollout: { minHealthy: 200ms } }\n`,
+        short: 'four',
+      })
+      const lengths = async () => (await type('fleetctl logs notes --tail 1')).match(/(?<=\| )\d+/g)
+      await type(`fleetctl secret set TOKEN --from-file ${project}/short; fleetctl deploy ${project}; rm -r ${project}`)
+      expect(await type('fleetctl secret set notes/TOKEN')).toContain('notes-a, notes-b still have an old value')
+      expect(await type('fleetctl secret apply notes')).toMatch(/b +waiting for a\n/)
+      await expect.poll(lengths, SOON).toEqual([`${PASSWORD.length}`, `${PASSWORD.length}`])
+      await type('fleetctl rollback notes')
+      await expect.poll(lengths, SOON).toEqual(['4', '4'])
+    },
+  )
 })

@@ -44,3 +44,12 @@ test('a new snapshot does not hide that earlier ones never spread', () => {
     safeAt: 0,
   })
 })
+
+test('the time in which an app was stopped does not make its dump overdue', () => {
+  const pausedAt = 60 * MINUTE
+  expect([60, 64, 66].map(minutes => problemAt(minutes, [taken(0)], { pausedAt }))).toEqual([
+    undefined,
+    undefined,
+    'overdue',
+  ])
+})
