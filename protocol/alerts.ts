@@ -82,8 +82,10 @@ export const notifyName = z
   .string()
   .regex(/^[a-z0-9](?:[a-z0-9-]{0,30}[a-z0-9])?$/, 'expected at most 32 lower-case letters, digits or dashes')
 
-/** The payload of a `RECEIPT_EVENT`, as JSON. */
-export const receiptSchema = z.object({ target: notifyName, message: alertId })
+const alertIds = z.array(alertId).max(MAX_MESSAGE_ALERTS)
+
+/** The payload of a `RECEIPT_EVENT`, as JSON. It lists no alerts after a test message. */
+export const receiptSchema = z.object({ target: notifyName, firing: alertIds, resolved: alertIds })
 export type Receipt = z.infer<typeof receiptSchema>
 
 export const NOTIFY_FORMATS = ['json', 'slack', 'discord', 'ntfy'] as const

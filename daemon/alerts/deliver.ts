@@ -20,19 +20,25 @@ interface Response extends Pick<IncomingMessage, 'headers'> {
 /** Never rejects. */
 export function deliver(target: NotifyTarget, notification: Notification, outer: AbortSignal): Promise<DeliveryResult> {
   return withDeadline(outer, REQUEST_TIMEOUT_MS, async signal => {
+    let isSent = false
     try {
       const request = requestFor(target, notification, Date.now())
-      return resultOf(await post(request, signal), request.url)
+      return resultOf(
+        await post(request, signal, () => {
+          isSent = true
+        }),
+        request.url,
+      )
     } catch (error) {
       const { code = 'unknown error' } = error as NodeJS.ErrnoException
       const reason = signal.aborted ? `no answer within ${REQUEST_TIMEOUT_MS / 1000} s` : `the request failed (${code})`
-      return { type: 'failed', reason }
+      return { type: 'failed', reason, mayBeRead: isSent }
     }
   })
 }
 
 /** Follows no redirect, which would take the message and its credentials elsewhere. */
-function post({ url, headers, body }: Request, signal: AbortSignal): Promise<Response> {
+function post({ url, headers, body }: Request, signal: AbortSignal, onSent: () => void): Promise<Response> {
   const { request, Agent } = url.protocol === 'https:' ? loadHttps() : http
   const agent = new Agent(LOOPBACK.test(url.hostname) ? {} : { proxyEnv: process.env })
   return new Promise<Response>((resolve, reject) => {
@@ -48,7 +54,7 @@ function post({ url, headers, body }: Request, signal: AbortSignal): Promise<Res
         if (text.length > MAX_RESPONSE_BYTES) end()
       })
     })
-    sent.on('error', reject).end(body)
+    sent.on('error', reject).end(body, onSent)
   }).finally(() => agent.destroy())
 }
 

@@ -19,7 +19,7 @@ export interface EvidenceSources {
   readonly secrets: Pick<Secrets, 'redact'>
 }
 
-type Found = { readonly reason?: string | undefined; readonly output?: string | undefined }
+type Found = { readonly cause?: string; readonly output?: string | undefined }
 
 /** Never rejects. An alert whose host does not answer in time goes out as it is. */
 export function withEvidence(
@@ -51,14 +51,19 @@ export function withEvidence(
     return lines.join('\n')
   }
 
-  async function ask(app: string, evidence: NonNullable<Announcement['evidence']>): Promise<Found> {
+  async function ask(
+    { app = '', hosts, cause }: AlertChange,
+    evidence: NonNullable<Announcement['evidence']>,
+  ): Promise<Found> {
     const { node } = evidence
     if (evidence.type === 'job') return { output: await orNothing(lastLines(app, node, evidence)) }
     const asked = orNothing(peers.report(node, app, signal))
     if (evidence.type === 'update') return { output: (await asked)?.progress.failure?.output }
+    if (evidence.type === 'snapshot') return { cause: [cause, ...((await asked)?.warnings ?? [])].join(' ') }
     const [report, output] = await Promise.all([asked, orNothing(lastLines(app, node))])
     const reason = report?.status?.health === 'passing' ? report.failingService : report?.reason
-    return { reason: reason && `On ${members.find(node)?.name}: ${reason}`, output }
+    const where = `${hosts.length > 1 ? `${cause} ` : ''}On ${members.find(node)?.name}`
+    return { ...(reason && { cause: `${where}: ${reason}` }), output }
   }
 
   const isAskable = ({ evidence }: Announcement): boolean => {
@@ -69,9 +74,9 @@ export function withEvidence(
   return Promise.all(
     due.map(async each => {
       const { change, evidence } = each
-      const { reason, output = '' } = asked.has(each) ? await ask(change.app!, evidence!) : ({} as Found)
+      const found: Found = asked.has(each) ? await ask(change, evidence!) : {}
+      const { cause = change.cause, output = '' } = found
       const last = secrets.redact(output).trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n')
-      const cause = reason ? (change.hosts.length > 1 ? `${change.cause} ${reason}` : reason) : change.cause
       return { ...change, cause: secrets.redact(cause), ...(last !== '' && { output: last }) }
     }),
   )

@@ -1,7 +1,7 @@
 // Sends alerts to the targets that this host holds, when it is this host's turn.
 import { randomBytes } from 'node:crypto'
 import * as z from 'zod'
-import { createTokenBucket } from '../../membership/index.ts'
+import { createTokenBucket, type TokenBucket } from '../../membership/index.ts'
 import {
   type AlertMessage,
   alertText,
@@ -14,14 +14,14 @@ import {
   notifyName,
   type Receipt,
 } from '../../protocol/index.ts'
-import { isInMinority, Outbox, type StoredQueue } from '../../rollout/index.ts'
+import { isInMinority, MAX_LOOK_GAP_MS, Outbox, receiptOf, type StoredQueue } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Secrets } from '../host/secrets/index.ts'
 import type { Network } from '../network/index.ts'
 import { defineRpc, message, type ResponseOf } from '../network/rpc/define.ts'
 import { deliver } from './deliver.ts'
-import { Targets } from './targets.ts'
+import { sendersOf, Targets } from './targets.ts'
 import { presentMembers } from './watch.ts'
 
 /** Any member may ask for a test message, so they are limited. */
@@ -53,7 +53,9 @@ export class Notifier {
   private readonly targets: Targets
   private readonly outboxes = new Map<string, Outbox>()
   private readonly sentAt = new Map<string, Millis>()
-  private readonly tests = createTokenBucket(TEST_RATE.perSecond, TEST_RATE.burst)
+  private readonly tests = new Map<string, TokenBucket>()
+  private lookedAt = Number.NEGATIVE_INFINITY
+  private awakeSince = 0
 
   constructor(
     private readonly node: NodeContext,
@@ -79,29 +81,20 @@ export class Notifier {
     }
   }
 
-  received({ target: name, message }: Receipt, author: NodeId): void {
+  received({ target: name, ...receipt }: Receipt, author: NodeId): void {
     const target = this.targets.get(name)
     // A member that could not have sent the message must not be able to suppress it.
     if (target === undefined || !this.targets.mayHaveSent(target, author)) return
-    this.outboxes.get(name)?.received(message, this.node.now())
+    this.outboxes.get(name)?.received(receipt, this.node.now())
     this.sentAt.set(name, wallClock())
     this.init.onChange()
   }
 
   look(): void {
-    for (const [name, outbox] of this.outboxes) {
-      const target = outbox.isEmpty ? undefined : this.targets.get(name)
-      if (!outbox.isEmpty && target === undefined) {
-        this.outboxes.delete(name)
-        this.init.onChange()
-        continue
-      }
-      const due = outbox.next(this.node.now(), () => ({
-        turn: this.targets.sendersOf(target!).findIndex(({ id }) => id === this.node.network.self),
-        isInMinority: isInMinority(presentMembers(this.node)),
-      }))
-      if (due !== undefined) void this.send(name, target!, outbox, due)
-    }
+    const now = this.node.now()
+    if (now - this.lookedAt > MAX_LOOK_GAP_MS) this.awakeSince = now
+    this.lookedAt = now
+    for (const [name, outbox] of this.outboxes) if (!outbox.isEmpty) this.sendIfDue(name, outbox, now)
   }
 
   stateAt(node: NodeId, name: string, signal: AbortSignal): Promise<ResponseOf<typeof STATE>> {
@@ -114,8 +107,23 @@ export class Notifier {
     return node === network.self ? this.ownTest(name) : TEST.call(network, node, name, signal)
   }
 
+  private sendIfDue(name: string, outbox: Outbox, now: Millis): void {
+    const target = this.targets.get(name)
+    if (target === undefined) {
+      this.outboxes.delete(name)
+      return this.init.onChange()
+    }
+    const due = outbox.next(now, {
+      turn: sendersOf(this.node, target).findIndex(({ id }) => id === this.node.network.self),
+      isInMinority: isInMinority(presentMembers(this.node)),
+      awakeSince: this.awakeSince,
+    })
+    if (due !== undefined) void this.send(name, target, outbox, due)
+  }
+
   private async send(name: string, target: NotifyTarget, outbox: Outbox, message: AlertMessage): Promise<void> {
     const { log, now, trust } = this.node
+    this.init.onChange()
     const result = await deliver(target, { ...message, fleet: trust.demand().fleet }, this.init.signal)
     if (this.init.signal.aborted) return
     outbox.finished(result, now())
@@ -123,7 +131,7 @@ export class Notifier {
     if (result.type !== 'sent')
       return log.warn({ event: 'notification-failed', target: name }, `cannot notify ${name}: ${result.reason}`)
     await this.init
-      .confirm({ target: name, message: message.id })
+      .confirm({ target: name, ...receiptOf(message) })
       .catch(err => log.warn({ err }, `cannot announce that ${name} was notified, so another host may repeat it`))
   }
 
@@ -139,14 +147,14 @@ export class Notifier {
     const { directory, network, trust, now } = this.node
     const target = this.targets.get(name)
     if (target === undefined) throw new FleetError('not-found', 'it has not received the target yet')
-    if (!this.tests.take(now(), 1))
-      throw new FleetError('too-many', 'it has sent too many test messages; wait a minute')
+    const tests = this.tests.getOrInsertComputed(name, () => createTokenBucket(TEST_RATE.perSecond, TEST_RATE.burst))
+    if (!tests.take(now(), 1)) throw new FleetError('too-many', 'it has sent too many test messages; wait a minute')
     const [id, reporter] = [randomBytes(8).toString('hex'), directory.find(network.self)!.name]
     const test = { id, reporter, at: wallClock(), alerts: [], fleet: trust.demand().fleet }
     const result = await deliver(target, test, this.init.signal)
     if (result.type !== 'sent') return result.reason
     // The receipt makes every sender retry what it has queued, and forget its last failure.
-    await this.init.confirm({ target: name, message: id }).catch(() => undefined)
+    await this.init.confirm({ target: name, ...receiptOf(test) }).catch(() => undefined)
     return null
   }
 }

@@ -56,10 +56,6 @@ export class Targets {
     }
   }
 
-  sendersOf(target: NotifyTarget): MemberSnapshot[] {
-    return sendersOf(this.node, target)
-  }
-
   /** True for a member that is no longer listed, too. */
   mayHaveSent(target: NotifyTarget, author: NodeId): boolean {
     const member = this.node.directory.find(author)

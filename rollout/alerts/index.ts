@@ -5,8 +5,9 @@
 //   table.ts     the alerts that reporters have announced, which every member keeps
 //   outbox.ts    the messages that a target has not received yet
 
+export { messagesOf, receiptOf } from './messages.ts'
 export { type DeliveryResult, MAX_SENDERS, Outbox, type StoredQueue, storedQueueSchema } from './outbox.ts'
-export { type Announcement, MAX_REPORTERS, messagesOf, Reporter, type ReporterView } from './reporter.ts'
+export { type Announcement, MAX_LOOK_GAP_MS, MAX_REPORTERS, Reporter, type ReporterView } from './reporter.ts'
 export { inTurnOrder, isInMinority, takesPart } from './roles.ts'
 export { AlertTable, byUrgency, type TableEntry, tableEntriesSchema } from './table.ts'
 export { FailoverLog } from './troubles/failovers.ts'

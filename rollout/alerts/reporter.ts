@@ -1,16 +1,5 @@
-import {
-  type AlertChange,
-  type AlertMessage,
-  backoffMs,
-  LIMITS,
-  MAX_ALERT_HOSTS,
-  MAX_ALERT_TEXT,
-  MAX_MESSAGE_ALERTS,
-  type Millis,
-  millis,
-  type NodeId,
-  sha256,
-} from '../../protocol/index.ts'
+import { type AlertChange, backoffMs, MAX_ALERT_HOSTS, type Millis, type NodeId } from '../../protocol/index.ts'
+import { idOf } from './messages.ts'
 import { type AlertTable, byUrgency, MAX_OPEN, type TableEntry } from './table.ts'
 import type { Trouble } from './troubles/trouble.ts'
 
@@ -26,7 +15,8 @@ const GATHER_MS = 3_000
 const GAP_MS = 12_000
 /** After a start or a freeze, events that announce the same may still be on their way. */
 const CATCH_UP_MS = 8_000
-const MAX_LOOK_GAP_MS = 5_000
+/** After a longer gap between two looks, this host was frozen or had no such role. */
+export const MAX_LOOK_GAP_MS = 5_000
 /** Reporters may disagree, so one leaves another's alert to it for this long. */
 const DEFERENCE_MS = 5 * 60_000
 /** How far two reporters' times for the same event may differ. */
@@ -60,8 +50,6 @@ interface Sighting {
   readonly since: Millis
 }
 
-const idOf = (...parts: readonly string[]): string => sha256(Buffer.from(parts.join('\n'))).slice(0, 16)
-
 /** Compares the fleet's troubles with the open alerts. Call `look` about once a second. */
 export class Reporter {
   readonly #self: NodeId
@@ -71,7 +59,7 @@ export class Reporter {
   #absentSince = new Map<string, number>()
   #lookedAt = Number.NEGATIVE_INFINITY
   #quietUntil = 0
-  #dueSince: number | undefined
+  readonly #waitingSince = new Map<string, number>()
 
   constructor(self: NodeId, table: AlertTable) {
     this.#self = self
@@ -89,21 +77,33 @@ export class Reporter {
     if (steady - this.#lookedAt > MAX_LOOK_GAP_MS) this.#restart(steady)
     const elapsedMs = steady - this.#lookedAt
     this.#lookedAt = steady
-    const due = [...this.#openings(now, elapsedMs, view), ...this.#endings(steady, view)]
-    this.#dueSince = due.length === 0 ? undefined : (this.#dueSince ?? steady)
-    if (this.#dueSince === undefined) return []
+    const endings = this.#endings(steady, view)
     const turnMs = view.reporters.indexOf(this.#self) * TURN_MS
-    if (steady < Math.max(this.#dueSince + GATHER_MS, this.#quietUntil) + turnMs) return []
-    this.#dueSince = undefined
-    this.heard(steady)
+    // The others leave the end of this reporter's alerts to it, so it need not wait for its turn.
+    const isOwn = ({ change }: Announcement): boolean =>
+      turnMs > 0 && this.#table.get(change.key)!.reporter === this.#self
+    const shared = [...this.#openings(now, elapsedMs, view), ...endings.filter(each => !isOwn(each))]
+    const due = [
+      ...this.#ifDue('own', endings.filter(isOwn), steady, 0),
+      ...this.#ifDue('shared', shared, steady, turnMs),
+    ]
+    if (due.length > 0) this.heard(steady)
     return due
+  }
+
+  #ifDue(queue: 'own' | 'shared', waiting: Announcement[], now: Millis, turnMs: number): Announcement[] {
+    const since = this.#waitingSince.get(queue) ?? now
+    const isDue = now >= Math.max(since + GATHER_MS, this.#quietUntil) + turnMs
+    if (waiting.length === 0 || isDue) this.#waitingSince.delete(queue)
+    else this.#waitingSince.set(queue, since)
+    return isDue ? waiting : []
   }
 
   #restart(now: Millis): void {
     this.#sightings.clear()
     this.#absentSince.clear()
     this.#lookedAt = now
-    this.#dueSince = undefined
+    this.#waitingSince.clear()
     this.#quietUntil = Math.max(this.#quietUntil, now + CATCH_UP_MS)
   }
 
@@ -162,33 +162,4 @@ export class Reporter {
     if (flaps >= 2) return deferenceMs + backoffMs(FLAPPING_HOLD, flaps - 2)
     return deferenceMs + (change.fromMinority && !isInMinority ? 0 : HOLD_MS)
   }
-}
-
-/** Leaves room for the fields of the message itself. */
-const MAX_BYTES = LIMITS.eventPayload - 1024
-
-const cut = (text: string): string =>
-  (text.length <= MAX_ALERT_TEXT ? text : `${text.slice(0, MAX_ALERT_TEXT - 1)}…`).toWellFormed()
-
-/** Packs changes into as few messages as fit in events. */
-export function messagesOf(changes: readonly AlertChange[], reporter: string, at: number): AlertMessage[] {
-  const batches: AlertChange[][] = []
-  let room = 0
-  for (const { summary, cause, remedy, output, ...rest } of changes) {
-    const texts = { summary: cut(summary), cause: cut(cause), remedy: cut(remedy) }
-    const change = { ...rest, ...texts, ...(output && { output: output.slice(-MAX_ALERT_TEXT).toWellFormed() }) }
-    const bytes = Buffer.byteLength(JSON.stringify(change)) + 1
-    if (bytes > room || batches.at(-1)!.length === MAX_MESSAGE_ALERTS) {
-      batches.push([])
-      room = MAX_BYTES
-    }
-    batches.at(-1)!.push(change)
-    room -= bytes
-  }
-  return batches.map(alerts => ({
-    id: idOf(...alerts.map(({ id, status }) => `${id} ${status}`).sort()),
-    reporter,
-    at: millis(at),
-    alerts,
-  }))
 }

@@ -124,6 +124,7 @@ const snapshotTroubles = ({ now }: GroupFacts, member: WatchedMember): Trouble[]
       hosts: [name],
       summary: `the snapshots of ${app} in ${group} are ${snapshots.problem === 'overdue' ? 'overdue' : 'not copied'}`,
       cause: `On ${name}: ${describeSnapshots(snapshots, now.wall)}.`,
-      remedy: `Fix the cause that "fleetctl status ${app} --group ${group}" gives. For more copies, add a host to the group.`,
+      remedy: `Fix the cause, and run "fleetctl data snapshot ${app} --group ${group}". For more copies, add a host to the group.`,
+      evidence: { type: 'snapshot', node: member.id },
     }
   })

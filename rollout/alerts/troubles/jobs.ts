@@ -39,7 +39,10 @@ export function jobProblems(app: AppState, jobs: Readonly<Record<string, Schedul
 function problemOf(app: AppState, job: string, schedule: Schedule, { now, find }: JobFacts): JobProblem | undefined {
   const runs = jobOf(app, job)?.runs ?? []
   const [last, ended] = [runs.at(-1), runs.findLast(({ end }) => end !== null)]
-  const [where, again] = [`--group ${app.group}`, `run the job with "fleetctl jobs run ${app.layer} ${job}"`]
+  const [where, again] = [
+    `--group ${app.group}`,
+    `run the job with "fleetctl jobs run ${app.layer} ${job} --group ${app.group}"`,
+  ]
   const hostOf = ({ node }: JobRun): string => find(node)?.name ?? node.slice(-8)
   if (last?.end === null && !isReachable(find(last.node)))
     return {

@@ -38,9 +38,9 @@ export interface Trouble extends Omit<Alert, 'id' | 'kind' | 'hosts' | 'since' |
   readonly state: 'present' | 'uncertain' | 'over'
   /** Set for an event, such as a rollback. It is announced at once, a single time, and even if it is over already. */
   readonly happenedAt?: Millis
-  /** Where to ask for the app's output. */
+  /** Where to ask for the cause and the app's output. */
   readonly evidence?:
-    | { readonly type: 'program' | 'update'; readonly node: NodeId }
+    | { readonly type: 'program' | 'update' | 'snapshot'; readonly node: NodeId }
     | { readonly type: 'job'; readonly node: NodeId; readonly job: string; readonly since: Millis }
     | undefined
 }
