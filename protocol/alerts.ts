@@ -61,6 +61,8 @@ export type Alert = z.infer<typeof alertSchema>
 
 export const alertChangeSchema = alertSchema.extend({
   status: z.enum(['firing', 'resolved']),
+  /** How the alert ended, if its trouble has not simply gone away. */
+  resolution: alertText.optional(),
   /** What the alert is about. A later alert about the same has the same key and another id. */
   key: z.string().max(512),
 })

@@ -30,6 +30,7 @@ const FIRST_IN_CI = [
   'netns/unattended/cloud',
   'docs/guides',
   'docs/stack',
+  'docs/automation',
   'packaging/first-fleet',
   'packaging/private-network',
   'packaging/compose-guide',

@@ -47,10 +47,14 @@ export function levelOf({ alerts }: Notification): 'problem' | 'warning' | 'reso
 }
 
 function single(alert: AlertChange, at: number): Paragraph {
-  const { id, status, summary, cause, remedy, output, since } = alert
+  const { id, status, summary, cause, remedy, output, since, resolution = '' } = alert
   const heading = `${labelOf(alert)}: ${plain(summary)} (alert ${id})`
   if (status === 'resolved')
-    return { alerts: [alert], heading, details: [`It lasted ${span(Math.max(1000, at - since))}.`] }
+    return {
+      alerts: [alert],
+      heading,
+      details: [`It lasted ${span(Math.max(1000, at - since))}. ${plain(resolution)}`.trim()],
+    }
   const quoted = output?.split('\n').map(line => `  | ${plain(line)}`)
   const details = [`Cause: ${plain(cause)}`, `Remedy: ${plain(remedy)}`, ...(quoted ? [quoted.join('\n')] : [])]
   return { alerts: [alert], heading, details }

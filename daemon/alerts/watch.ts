@@ -93,6 +93,7 @@ export class Watch {
         fleet: trust.demand().fleet,
         reporters: this.reporters,
         troubles: [...this.surveys.values()].flatMap(({ troubles }) => troubles),
+        members,
         isInMinority: isInMinority(members),
         // A host that has had no quorum since it started may not have heard of the other members.
         canJudge: group => isKnown(labels().group) && (isKnown(group) || !groups.includes(group)),

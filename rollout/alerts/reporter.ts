@@ -1,7 +1,14 @@
-import { type AlertChange, backoffMs, MAX_ALERT_HOSTS, type Millis, type NodeId } from '../../protocol/index.ts'
+import {
+  type AlertChange,
+  backoffMs,
+  isLiving,
+  MAX_ALERT_HOSTS,
+  type Millis,
+  type NodeId,
+} from '../../protocol/index.ts'
 import { idOf } from './messages.ts'
 import { type AlertTable, byUrgency, MAX_OPEN, type TableEntry } from './table.ts'
-import type { Trouble } from './troubles/trouble.ts'
+import type { Trouble, WatchedMember } from './troubles/trouble.ts'
 
 /** How many hosts watch the fleet. The first announces, and each other steps in if those before it stay silent. */
 export const MAX_REPORTERS = 3
@@ -27,6 +34,7 @@ export interface ReporterView {
   /** In turn order, with this node among them. */
   readonly reporters: readonly NodeId[]
   readonly troubles: readonly Trouble[]
+  readonly members: readonly Pick<WatchedMember, 'name' | 'status'>[]
   readonly isInMinority: boolean
   /** False while this node knows too little of a group to say that an alert is over. */
   canJudge(group: string): boolean
@@ -154,7 +162,9 @@ export class Reporter {
     this.#absentSince = new Map(absent.map(({ change: { id } }) => [id, this.#absentSince.get(id) ?? now]))
     return absent
       .filter(entry => now - this.#absentSince.get(entry.change.id)! >= this.#holdMs(entry, view))
-      .map(({ change: { output: _, fromMinority: __, ...change } }) => ({ change: { ...change, status: 'resolved' } }))
+      .map(({ change: { output: _, fromMinority: __, ...change } }) => ({
+        change: { ...change, status: 'resolved', resolution: resolutionOf(change, view) },
+      }))
   }
 
   #holdMs({ change, reporter, flaps }: TableEntry, { reporters, isInMinority }: ReporterView): number {
@@ -162,4 +172,11 @@ export class Reporter {
     if (flaps >= 2) return deferenceMs + backoffMs(FLAPPING_HOLD, flaps - 2)
     return deferenceMs + (change.fromMinority && !isInMinority ? 0 : HOLD_MS)
   }
+}
+
+function resolutionOf({ kind, hosts }: AlertChange, { members }: ReporterView): string | undefined {
+  if (kind === 'rollback') return 'A later rollout has succeeded.'
+  if (kind === 'failover') return 'The app is healthy on its new host, or has moved on.'
+  const isGone = kind === 'host-down' && !members.some(member => member.name === hosts[0] && isLiving(member))
+  return isGone ? 'The host did not return, but is no longer a member.' : undefined
 }

@@ -67,7 +67,7 @@ export class AlertTable {
   apply(changes: readonly AlertChange[], reporter: NodeId, at: Millis): AlertChange[] {
     const news = changes.filter(change => {
       const before = this.get(change.key)
-      if (before !== undefined && !isNews(change, before)) return this.#borrowed.has(change.key) && !change.fromMinority
+      if (before !== undefined && !isNews(change, before)) return this.#catchesUp(change, before)
       this.#borrowed.delete(change.key)
       this.#set({ change, reporter, at, ...historyOf(change, before, at) })
       return true
@@ -85,6 +85,13 @@ export class AlertTable {
       this.#borrowed.add(entry.change.key)
     }
     this.#trim()
+  }
+
+  /** Whether a change is among the events that a borrowed entry came before. */
+  #catchesUp({ key, id, status, fromMinority }: AlertChange, { change: last }: TableEntry): boolean {
+    const isAwaited = this.#borrowed.has(key)
+    if (id === last.id && status === last.status) this.#borrowed.delete(key)
+    return isAwaited && !fromMinority
   }
 
   #set(entry: TableEntry): void {

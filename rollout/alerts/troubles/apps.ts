@@ -74,7 +74,8 @@ function appTrouble(
   }
   const hasNoHost = instances.length === 0 && app?.assignment != null && app.target !== null && isOver(app.phase)
   const isDown = serving.length === 0 && excused.length === 0 && (down.length > 0 || hasNoHost)
-  if (!isDown && excused.length === 0) return undefined
+  const lastFailed = down.some(({ layer }) => layer.health === 'failing')
+  if (!isDown && excused.length === 0 && !lastFailed) return undefined
   const hosts = namesOf(down.map(({ member }) => member))
   return {
     ...common,

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { deliver } from '../../../daemon/alerts/deliver.ts'
 import { requestFor } from '../../../daemon/alerts/formats.ts'

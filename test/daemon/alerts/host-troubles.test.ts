@@ -16,5 +16,5 @@ test('a nearly full disk changes the health report twice, however its free space
     disk.freeBytes = freeMib * 2 ** 20
     await troubles.check()
   }
-  expect(reports).toEqual([['/ has 59 MiB of 1000 MiB left.'], []])
+  expect(reports).toEqual([['/ has 59.0 MiB of 1000 MiB left.'], []])
 })

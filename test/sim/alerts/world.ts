@@ -132,6 +132,7 @@ export class World {
         fleet,
         reporters,
         troubles,
+        members,
         isInMinority: isCutOff,
         canJudge: () => true,
       })
