@@ -5,6 +5,7 @@ import { relative } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { openBeneath } from '../../../rollout/index.ts'
 import { prepareSpawn } from '../../base/spawn.ts'
+import { untilAborted } from '../../base/time-limit.ts'
 import { resolved } from '../drivers/index.ts'
 
 export interface DirectorySize {
@@ -20,7 +21,7 @@ export interface DirectorySize {
  * outermost directory around `path` that an app can write to. Only an operator can make that a link, so it is followed.
  */
 export async function directorySize(path: string, root: string, signal: AbortSignal): Promise<DirectorySize> {
-  const handle = openBeneath(await resolved(root), relative(root, path))
+  const handle = openBeneath(await untilAborted(resolved(root), signal), relative(root, path))
   if (handle === undefined) return { bytes: 0, isPartial: false }
   try {
     const realPath = readlinkSync(handle.path)

@@ -1,4 +1,5 @@
 // Adds up what a family of processes uses, where no cgroup does that.
+import { mapInTurns } from '../../base/turns.ts'
 import type { ProcessInfo } from '../drivers/index.ts'
 import { readText } from './cgroup.ts'
 
@@ -34,15 +35,15 @@ export function cpuSecondsBetween(before: ReadonlyMap<number, Times>, after: Rea
  * The resident memory of a family. Workers map the same code and shared buffers, so only the largest such part counts.
  * The exact shares, in smaps_rollup, would cost a walk through every page table.
  */
-export function residentBytes(pids: Iterable<number>): number {
+export async function residentBytes(pids: Iterable<number>): Promise<number> {
   let [own, shared] = [0, 0]
-  for (const pid of pids) {
+  await mapInTurns(pids, pid => {
     const [, anonymous = 0, files = 0, segments = 0] =
       /^RssAnon:\s*(\d+) kB\nRssFile:\s*(\d+) kB\nRssShmem:\s*(\d+)/m
         .exec(readText(`/proc/${pid}/status`))
         ?.map(Number) ?? []
     own += anonymous
     shared = Math.max(shared, files + segments)
-  }
+  })
   return 1024 * (own + shared)
 }

@@ -31,18 +31,20 @@ export class ProcessList {
    * Reads the `known` processes again, with their descendants and the others in their sessions, where an orphan stays.
    * A program and a container each start a session of their own.
    */
-  family(known: Iterable<ProcessInfo>): Map<number, ProcessInfo> {
+  async family(known: Iterable<ProcessInfo>): Promise<Map<number, ProcessInfo>> {
     const found = new Map<number, ProcessInfo>()
     const sessions = new Set([0])
-    const queue = [...known]
-    for (const { pid, startTime } of queue) {
+    const queue = new Set(known)
+    await mapInTurns(queue, ({ pid, startTime }) => {
       const info = found.has(pid) ? undefined : processInfo(pid)
-      if (info?.startTime !== startTime) continue
+      if (info?.startTime !== startTime) return
       found.set(pid, info)
-      queue.push(...(this.children.get(pid) ?? []))
-      if (!sessions.has(info.session)) queue.push(...(this.sessions.get(info.session) ?? []))
+      // An older process that is listed as a child was that of an earlier process with this pid.
+      for (const child of this.children.get(pid) ?? [])
+        if (Number(child.startTime) >= Number(startTime)) queue.add(child)
+      if (!sessions.has(info.session)) for (const other of this.sessions.get(info.session) ?? []) queue.add(other)
       sessions.add(info.session)
-    }
+    })
     return found
   }
 }

@@ -43,16 +43,16 @@ export class RunMeter {
     this.isLocated = true
   }
 
-  read(processes: ProcessList): RunReading {
+  async read(processes: ProcessList): Promise<RunReading> {
     if (!this.isLocated) return { cpuSeconds: 0, memoryBytes: 0 }
     const [total, memory] = [this.cgroup?.cpuSeconds(), this.cgroup?.memoryBytes()]
     const before = this.family
     const hasCgroup = total !== undefined || this.hasCgroup
-    if (!hasCgroup || memory === undefined) this.family = processes.family([...this.located, ...before.values()])
+    if (!hasCgroup || memory === undefined) this.family = await processes.family([...this.located, ...before.values()])
     const used = hasCgroup ? Math.max(0, (total ?? 0) - this.cgroupSeconds) : cpuSecondsBetween(before, this.family)
     this.cgroupSeconds = total ?? this.cgroupSeconds
     const cpuSeconds = this.skipsReading ? 0 : used
     this.skipsReading = false
-    return { cpuSeconds, memoryBytes: memory ?? residentBytes(this.family.keys()) }
+    return { cpuSeconds, memoryBytes: memory ?? (await residentBytes(this.family.keys())) }
   }
 }

@@ -1,6 +1,5 @@
 import type { Logger } from 'pino'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import { mapInTurns } from '../../base/turns.ts'
 import { type Driver, type MeteredApp, markedRunOf } from '../drivers/index.ts'
 import { AppAccount } from './app-account.ts'
 import { ProcessList } from './process-list.ts'
@@ -41,11 +40,11 @@ export class Sampler {
     const meters = apps.flatMap(({ name }) => this.metersOf(name))
     await this.locate(meters.filter(({ isLocated }) => !isLocated))
     await this.processes.refresh()
-    await mapInTurns(apps, ({ name, account }) => {
-      const readings = this.metersOf(name).map(meter => meter.read(this.processes))
+    for (const { name, account } of apps) {
+      const readings = await Promise.all(this.metersOf(name).map(meter => meter.read(this.processes)))
       const sum = (key: 'cpuSeconds' | 'memoryBytes'): number => readings.reduce((all, each) => all + each[key], 0)
       account.add(performance.now(), sum('cpuSeconds'), sum('memoryBytes'))
-    })
+    }
     await this.findStrays(meters)
     return apps
   }
