@@ -249,6 +249,13 @@ test("read-only commands of each fleetctl work against the other version's daemo
   expect(results.filter(({ code, stdout }) => code !== 0 || isGarbled(stdout))).toEqual([])
 })
 
+test('top says which daemons are too old to measure their apps', async () => {
+  const { stdout, stderr } = await newCtl(hosts[0]).run('top', 'blog')
+  expect(stdout).toMatch(new RegExp(`^blog +web +${hosts[0].name} +[\\d.]+% +[\\d.]+ [KM]iB `, 'm'))
+  expect(stderr).toMatch(/no figures from n\d, n\d: fleetd is too old/)
+  expect((await newCtl(hosts[1]).run('top')).stderr).toContain('too old for top; upgrade it')
+})
+
 test('replicas fail over from an old host to a new one and back, while the database waits for its host', async () => {
   await succeeds(newCtl(hosts[1]), ...deployOf('worker', '3'))
   for (const at of [1, 0]) {

@@ -421,6 +421,17 @@ describe('validation errors', () => {
       )
   })
 
+  it('takes a metrics token in place of the API token, but only with a socket and a TCP address', async () => {
+    const [socket, tcp, token] = [
+      ['--api', 'unix:/run/x.sock'],
+      ['--api', '0.0.0.0:7981'],
+      ['--metrics-token-file', 'm'],
+    ]
+    expect((await load([...socket, ...tcp, ...token])).metricsTokenFile).toMatch(/m$/)
+    expect(await refusal(token)).toMatch(/needs a TCP address/)
+    expect(await refusal([...tcp, ...token])).toMatch(/fleetctl could use none of these addresses/)
+  })
+
   it("validates the API's token and TLS settings", async () => {
     expect((await load(['--api', '0.0.0.0:7981', '--api-token-file', 't'])).api).toEqual(['0.0.0.0:7981'])
     expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/must be set together/)

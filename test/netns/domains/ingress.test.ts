@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { deploy, expectExit, LONG_ENOUGH_TO_FAIL, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
 import { busyboxImage, hostProgram, tarOf } from '../../support/containers.ts'
+import { fetchFrom } from '../../support/http.ts'
 import { spawnWithin } from '../../support/isolated-host.ts'
 import { underLoad } from '../../support/load.ts'
 import { lacks } from '../../support/needs.ts'
@@ -71,6 +72,13 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect(await everyAnswer('https://shop.internal/')).toEqual(['v1', 'v1'])
       const redirect = await curl(outside, podman, 'http://shop.internal/a?b', '-w "%{redirect_url}"')
       expect(redirect).toBe('https://shop.internal/a?b')
+    })
+
+    test("has a metric for the end of the name's certificate", async () => {
+      const sample =
+        /^fleet_certificate_expiry_timestamp_seconds{group="web",app="shop-web",domain="shop.internal"} (.+)$/m
+      const [, seconds] = sample.exec((await fetchFrom(podman.daemon.socket, '/metrics')).body) ?? []
+      expect(Math.round((Number(seconds) - Date.now() / 1000) / 86_400)).toBe(90)
     })
 
     test('serves a name that was typed with capitals', async () => {

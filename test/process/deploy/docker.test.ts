@@ -2,13 +2,14 @@
 import { describe, expect, test } from 'vitest'
 import { DOCKER_NEEDS } from '../../support/docker.ts'
 import { lacks } from '../../support/needs.ts'
-import { testTcpChecks } from './engine-cases.ts'
+import { testTcpChecks, testUsage } from './engine-cases.ts'
 import { useEngineHost } from './engine-host.ts'
 import { expectExit } from './fleet.ts'
 
 describe.skipIf(lacks(...DOCKER_NEEDS))('Docker with userns-remap', { timeout: 180_000 }, () => {
   const host = useEngineHost('docker with userns-remap')
   testTcpChecks(host)
+  testUsage(host)
 
   test('a release whose HEALTHCHECK fails does not deploy', async () => {
     const config = { Healthcheck: { Test: ['CMD-SHELL', 'test -e /ready'] } }

@@ -2,7 +2,9 @@
 import { readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
+import type { UsageView } from '../../../protocol/index.ts'
 import { hostProgram, run } from '../../support/containers.ts'
+import { getJson } from '../../support/http.ts'
 import { eventually } from '../../support/wait.ts'
 import type { useEngineHost } from './engine-host.ts'
 import { expectExit } from './fleet.ts'
@@ -138,5 +140,29 @@ export function testTcpChecks(host: EngineHost): void {
     const result = await host.deploy('port', { script, run, rollout: { minHealthy: '200ms', deadline: '10s' } })
     expectExit(result, 3)
     expect(result.stderr).toContain('nothing listens on port 80 of the container')
+  })
+}
+
+export function testUsage(host: EngineHost): void {
+  test("measures the container and not its engine's client, and counts its tmpfs but not its file cache", async () => {
+    const [MIB, POLL] = [1024 * 1024, { timeout: 60_000, interval: 500 }]
+    const script = `busybox dd if=/dev/zero of=/dev/shm/held bs=1M count=24
+      busybox dd if=/dev/zero of=/state/rows bs=1M count=40 conv=fsync
+      until test -e /state/burn; do sleep 0.5; done
+      sh -c 'ulimit -t 1; while :; do :; done' || busybox rm /state/burn
+      until busybox rm /state/crash; do sleep 0.5; done 2>/dev/null; exit 1`
+    expectExit(await host.deploy('measured', { script }), 0)
+    const usage = async () => (await getJson<UsageView>(host.daemon(), '/v1/usage?app=measured')).hosts[0]!.apps[0]!
+    await expect.poll(async () => (await usage()).data?.bytes, POLL).toBeGreaterThanOrEqual(40 * MIB)
+    const before = await usage()
+    expect(before.memoryBytes).toBeGreaterThan(24 * MIB)
+    expect(before.memoryBytes).toBeLessThan(40 * MIB)
+    await host.touch('measured', 'burn')
+    await expect.poll(async () => (await usage()).cpuSeconds, POLL).toBeGreaterThan(before.cpuSeconds + 0.8)
+    await host.touch('measured', 'crash')
+    await expect.poll(usage, POLL).toMatchObject({ restarts: 1, instances: 1 })
+    await expect.poll(async () => (await usage()).memoryBytes, POLL).toBeGreaterThan(24 * MIB)
+    expect((await usage()).cpuSeconds).toBeGreaterThan(before.cpuSeconds + 0.8)
+    expectExit(await host.daemon().ctl('undeploy', 'measured', '--purge'), 0)
   })
 }

@@ -11,6 +11,7 @@ import {
   testImageVolumes,
   testShellCommands,
   testTcpChecks,
+  testUsage,
 } from './engine-cases.ts'
 import { ENGINE_KINDS, useEngineHost } from './engine-host.ts'
 import { expectExit, httpCheck } from './fleet.ts'
@@ -29,6 +30,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)(
     testShellCommands(host)
     testCheckProcesses(host)
     testFailedStart(host)
+    testUsage(host)
     if (kind.startsWith('docker')) testTcpChecks(host)
 
     test('a HEALTHCHECK runs without a shell, triggers a rollback when it fails, and can be disabled', async () => {

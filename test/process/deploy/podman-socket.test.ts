@@ -2,7 +2,7 @@
 import { describe } from 'vitest'
 import { PODMAN_NEEDS } from '../../support/containers.ts'
 import { lacks } from '../../support/needs.ts'
-import { testCheckProcesses, testFailedStart, testImageVolumes, testShellCommands } from './engine-cases.ts'
+import { testCheckProcesses, testFailedStart, testImageVolumes, testShellCommands, testUsage } from './engine-cases.ts'
 import { useEngineHost } from './engine-host.ts'
 
 describe.skipIf(lacks(...PODMAN_NEEDS))("podman's socket", { timeout: 180_000 }, () => {
@@ -11,4 +11,5 @@ describe.skipIf(lacks(...PODMAN_NEEDS))("podman's socket", { timeout: 180_000 },
   testShellCommands(host, ['chain'])
   testCheckProcesses(host)
   testFailedStart(host)
+  testUsage(host)
 })
