@@ -18,6 +18,7 @@ const ALL = [
   'move',
   'oci',
   'network',
+  'metering',
   'sim',
 ]
 

@@ -217,6 +217,7 @@ const DATA: readonly Comparison[] = [
 
 const FLEET_SIZES = `| Size | Result | Benchmark |
 |---|---|---|
+| 15 apps on one host | Measuring them takes ${format(figure('metering', '15 apps: CPU'))}, and adds ${format(figure('metering', 'gossip meanwhile'))} to the gossip. | \`metering\` |
 | 100 real daemons | A deploy to all of them takes ${format(figure('fleet', '100 hosts: deploy, time'))}, limited by the shared cores, and with longer probe timeouts. | \`fleet\` |
 | One real daemon among 4,096 mock members | It peaks at ${format(figure('scale', '4096 members: peak memory'))} as the only voter of a rollout to all of them. | \`scale\` |
 | One real daemon on a private network of 1,000 mock hosts | With 5,000 instances, a change blocks it for at most ${format(figure('network', '1000 hosts: longest block, while instances change'))}, and is in the kernel within ${format(figure('network', '1000 hosts: until a withdrawn instance is out of the rules, worst'))}. | \`network\` |
