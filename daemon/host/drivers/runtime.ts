@@ -127,8 +127,8 @@ export interface OneOff {
 
 /** Where the kernel keeps account of a running program. */
 export interface Whereabouts {
-  /** Its processes, or the one that the others descend from. */
-  readonly pids: readonly number[]
+  /** The process that the others descend from. */
+  readonly pid: number
   /** The name of its own cgroup, should it have one. */
   readonly cgroup: string
 }
@@ -187,8 +187,8 @@ export interface Runtime {
   stop?(run: RunSettings, colour: Colour): Promise<void>
   /** Whether the program runs. Needed if the supervised process can outlast it, as an engine's client does. */
   isRunning?(colour: Colour): Promise<boolean>
-  /** Finds a running program. `supervised` lists the processes that fleetd has started for it. */
-  locate(colour: Colour, supervised: () => Promise<number[]>): Promise<Whereabouts | undefined>
+  /** Finds a running program, for which fleetd has started `pid`. Undefined while a container is starting. */
+  locate(colour: Colour, pid: number): Promise<Whereabouts | undefined>
   /** Returns the app's containers, if any may be running. Stopping the processes of their clients would not pause them. */
   pausable?(): Promise<Pausable | undefined>
   /** Drops what the runtime has recorded about the files in the app's data, which were replaced. */

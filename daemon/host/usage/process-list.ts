@@ -3,16 +3,18 @@ import { listProcesses, type ProcessInfo, processInfo } from '../drivers/index.t
 
 /** Each entry is read again once in this many refreshes, in case its pid has been reused. */
 const REREAD_EVERY = 16
+/** The most processes that one search for orphans reads. The others wait for the next. */
+const MAX_CHECKED = 64
 
 /** The host's processes. A refresh reads only the new ones, so thousands of unrelated processes cost little. */
 export class ProcessList {
   private entries = new Map<number, ProcessInfo>()
   private children = new Map<number, ProcessInfo[]>()
   private sessions = new Map<number, ProcessInfo[]>()
-  private fresh = new Set<number>()
+  private fresh: readonly number[] = []
   private refreshes = 0
-  /** The processes that were new in the refresh before the last, and are still there. */
-  settled: readonly ProcessInfo[] = []
+  /** The processes that were new in an earlier refresh, and that `takeOrphans` has not looked at. */
+  private settled: number[] = []
 
   async refresh(): Promise<void> {
     const turn = this.refreshes++ % REREAD_EVERY
@@ -23,8 +25,20 @@ export class ProcessList {
     this.entries = new Map(all.map(info => [info.pid, info]))
     this.children = Map.groupBy(all, ({ parent }) => parent)
     this.sessions = Map.groupBy(all, ({ session }) => session)
-    this.settled = all.filter(({ pid }) => this.fresh.has(pid))
-    this.fresh = new Set(before.size === 0 ? [] : all.map(({ pid }) => pid).filter(pid => !before.has(pid)))
+    this.settled = [...this.settled, ...this.fresh].filter(pid => this.entries.has(pid))
+    this.fresh = all.flatMap(({ pid, session }) => (before.has(pid) || session === 0 ? [] : pid))
+  }
+
+  /** Returns, once each, processes that have lasted a while and lost their parent. */
+  takeOrphans(): ProcessInfo[] {
+    // An orphan goes to the nearest of its ancestors that takes orphans, and a program has the daemon's ancestors.
+    const reapers = new Set([1])
+    for (let pid = process.ppid; pid > 1 && !reapers.has(pid); pid = this.entries.get(pid)?.parent ?? 1)
+      reapers.add(pid)
+    return this.settled
+      .splice(-MAX_CHECKED)
+      .flatMap(pid => processInfo(pid) ?? [])
+      .filter(({ parent }) => reapers.has(parent))
   }
 
   /**

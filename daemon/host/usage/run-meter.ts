@@ -26,7 +26,7 @@ export class RunMeter {
   }
 
   /** A run that has had its time from a cgroup must not be counted again when that is deleted. */
-  get hasCgroup(): boolean {
+  private get hasCgroup(): boolean {
     return this.cgroupSeconds > 0
   }
 
@@ -37,10 +37,14 @@ export class RunMeter {
   async locate(): Promise<void> {
     const found = await this.run.locate()
     if (found === undefined) return
-    const { pids, cgroup } = found
-    this.located = pids.flatMap(pid => processInfo(pid) ?? [])
-    this.cgroup = findCgroup(cgroup, readText(`/proc/${pids[0]}/cgroup`))
+    const { pid, cgroup } = found
+    this.located = [processInfo(pid) ?? []].flat()
+    this.cgroup = findCgroup(cgroup, readText(`/proc/${pid}/cgroup`))
     this.isLocated = true
+  }
+
+  async findStrays(): Promise<void> {
+    if (!this.hasCgroup) this.located = [...this.located.slice(0, 1), ...(await this.run.scan())]
   }
 
   async read(processes: ProcessList): Promise<RunReading> {

@@ -10,8 +10,6 @@ export interface SampledApp extends MeteredApp {
   readonly account: AppAccount
 }
 
-/** The most new processes that one sample looks at, to see whether they have detached from a program. */
-const MAX_STRAYS = 64
 /** How long a sample waits for a container engine. A later answer serves the next sample. */
 const LOCATE_WITHIN_MS = 1_500
 
@@ -74,13 +72,9 @@ export class Sampler {
 
   /** A process that has left its parent and its session still names its app. The app's driver checks that claim. */
   private async findStrays(meters: readonly RunMeter[]): Promise<void> {
-    const strays = this.processes.settled
-      .filter(
-        ({ pid, parent, session }) => session !== 0 && parent !== process.pid && !meters.some(each => each.has(pid)),
-      )
-      .slice(0, MAX_STRAYS)
+    const strays = this.processes.takeOrphans().filter(({ pid }) => !meters.some(meter => meter.has(pid)))
     const claims = await Promise.all(strays.map(({ pid }) => markedRunOf(pid)))
-    const apps = new Set(claims.flatMap(claim => claim?.layer ?? []))
-    await this.locate([...apps].flatMap(app => this.metersOf(app).filter(({ hasCgroup }) => !hasCgroup)))
+    for (const app of new Set(claims.flatMap(claim => claim?.layer ?? [])))
+      for (const meter of this.metersOf(app)) await meter.findStrays()
   }
 }

@@ -230,7 +230,7 @@ export class ContainerRuntime implements Runtime {
 
   async locate(colour: Colour): Promise<Whereabouts | undefined> {
     const found = await inspect(await this.engine(), this.main[colour].name)
-    return found?.State.Running === true ? { pids: [found.State.Pid], cgroup: found.Id } : undefined
+    return found?.State.Running === true ? { pid: found.State.Pid, cgroup: found.Id } : undefined
   }
 
   async pausable(): Promise<Pausable | undefined> {

@@ -136,7 +136,7 @@ export function createProcessRuntime({ layer, host, log }: RuntimeInit): Runtime
       if ((await groups.blue.contains(pid)) || (await groups.green.contains(pid))) return undefined
       return `the program was started without its CPU and memory limits; see the daemon's log, and run "fleetctl restart ${layer}"`
     },
-    locate: async (colour, supervised) => ({ pids: await supervised(), cgroup: nameOf(colour) }),
+    locate: async (colour, pid) => ({ pid, cgroup: nameOf(colour) }),
     exitCause: async colour => ((await groups[colour].ranOutOfMemory()) ? 'out-of-memory' : undefined),
     stopped: colour =>
       groups[colour].remove().catch(error => log.warn({ err: error }, "cannot delete the program's cgroup")),

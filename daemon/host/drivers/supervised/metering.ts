@@ -1,5 +1,6 @@
 import type { settings } from '../../../../protocol/index.ts'
 import { colouredName } from '../process/colours.ts'
+import type { ProcessInfo } from '../process/process-table.ts'
 import type { Whereabouts } from '../runtime.ts'
 import type { Instance, LayerParts } from './instance.ts'
 import type { Instances } from './instances.ts'
@@ -10,8 +11,10 @@ export interface MeteredRun {
   readonly id: string
   /** The process that fleetd started. For a container, that is the engine's client. */
   readonly pid: number
-  /** Costs as much as starting a process. Undefined while a container is starting. */
+  /** May have to ask the container engine. */
   locate(): Promise<Whereabouts | undefined>
+  /** Searches the whole host for a program's processes, also those that have detached. None can leave a container. */
+  scan(): Promise<readonly ProcessInfo[]>
 }
 
 export interface MeteredApp {
@@ -71,9 +74,11 @@ export class Metering {
     const { run, pid } = program.state()
     const workload = instance.workload()
     if (pid === undefined || workload === undefined) return undefined
-    const pids = async (): Promise<number[]> => (await program.processes()).map(({ pid }) => pid)
-    const locate = async (): Promise<Whereabouts | undefined> =>
-      this.layer.workloads.runtimes.of(workload)?.locate(colour, pids)
-    return { id: colouredName(colour, `${run}`), pid, locate }
+    return {
+      id: colouredName(colour, `${run}`),
+      pid,
+      locate: async () => this.layer.workloads.runtimes.of(workload)?.locate(colour, pid),
+      scan: async () => (workload.runtime === 'process' ? program.processes() : []),
+    }
   }
 }
