@@ -1,7 +1,7 @@
 import type { AppUsage, DiskUsage, HostUsage, UsageView } from '../../protocol/api/index.ts'
-import { FleetError, toFleetError } from '../../protocol/errors.ts'
+import { toFleetError } from '../../protocol/errors.ts'
 import { requireApp } from '../apps/group.ts'
-import { oldDaemon } from '../apps/legacy/old-daemon.ts'
+import { requireCurrentDaemon } from '../apps/legacy/old-daemon.ts'
 import { type NameFlags, readNamed } from '../apps/stack/find.ts'
 import type { Context } from '../context.ts'
 import { type TableCell, type TableColumn, tableFor } from '../output/table.ts'
@@ -86,14 +86,10 @@ async function readUsage(context: Context, name: string | undefined, flags: Name
   if (named?.apps.length === 0) await requireApp(context, name!, group)
   const query = { group, ...(named?.isStack ? { stack: name } : { app: name }) }
   return context.client.call('GET /v1/usage', { query }).catch(async (error: unknown) => {
-    // An older daemon refuses a route that it does not know, in other words if the caller has a deployer key.
-    const old =
-      ['not-found', 'unauthorized'].includes(toFleetError(error).code) && (await oldDaemon(context, 'reportsUsage'))
-    if (!old) throw error
-    throw new FleetError(
-      'refused',
-      `the daemon on ${old.name} is fleetd ${old.version}, which is too old for top; upgrade it`,
-    )
+    // To a deployer key, an older daemon refuses a route that it does not know as unauthorized.
+    if (['not-found', 'unauthorized'].includes(toFleetError(error).code))
+      await requireCurrentDaemon(context, 'top', 'reportsUsage')
+    throw error
   })
 }
 

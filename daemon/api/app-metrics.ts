@@ -1,9 +1,10 @@
 // The metrics that name an app: what it uses on this host, and what the ledger of this host's group says about it.
 import { Counter, Gauge, type Registry } from 'prom-client'
-import { type AppUsage, type DiskUsage, isUndeployment, PRE_DEPLOY, type UsageReport } from '../../protocol/index.ts'
-import { type App, appsOf, type JobRun } from '../../rollout/index.ts'
+import { type AppUsage, type DiskUsage, hasSucceeded, isUndeployment, type UsageReport } from '../../protocol/index.ts'
+import { type App, type AppState, appState, appsOf, type JobRun, jobOf, jobProblems } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { nextTurn } from '../base/turns.ts'
+import { readableSettingsOf } from '../rollout/apps/index.ts'
 import type { ServerDeps } from './deps.ts'
 
 const MANIFEST_TIMEOUT_MS = 1_000
@@ -60,16 +61,22 @@ const DISKS: readonly Column<DiskUsage>[] = [
   ['fleet_host_disk_free_bytes', 'Free space on each of those disks.', disk => disk.freeBytes],
 ]
 
-type RunEnd = NonNullable<JobRun['end']>
-const isSuccess = ({ outcome, code }: RunEnd): boolean => outcome === 'exited' && code === 0
+interface JobState {
+  readonly hasProblem: boolean
+  readonly ends: readonly NonNullable<JobRun['end']>[]
+}
 
-const JOBS: readonly Column<readonly RunEnd[]>[] = [
-  ['fleet_job_failed', "1 if the job's last run failed or was lost, else 0.", ends => Number(!isSuccess(ends.at(-1)!))],
-  ['fleet_job_last_run_timestamp_seconds', "When the job's last run ended.", ends => seconds(ends.at(-1)?.at)],
+const JOBS: readonly Column<JobState>[] = [
+  [
+    'fleet_job_failed',
+    "1 if the job's last run failed, was lost or was missed, else 0.",
+    job => Number(job.hasProblem),
+  ],
+  ['fleet_job_last_run_timestamp_seconds', "When the job's last run ended.", ({ ends }) => seconds(ends.at(-1)?.at)],
   [
     'fleet_job_last_success_timestamp_seconds',
     'When the job last succeeded; 0 if none of its recorded runs did.',
-    ends => seconds(ends.findLast(isSuccess)?.at) ?? 0,
+    ({ ends }) => seconds(ends.findLast(hasSucceeded)?.at) ?? 0,
   ],
 ]
 
@@ -115,12 +122,13 @@ const phaseOf = (app: App): App['phase'] => app.history.at(-1)?.end?.phase ?? ap
 const isUndeployed = (app: App): boolean =>
   phaseOf(app) === 'done' && isUndeployment(app.history.at(-1)?.version ?? null)
 
-function registerGroup(registry: Registry, { node, rollouts }: ServerDeps): void {
-  const apps = (): (readonly [Labels, App])[] => {
+function registerGroup(registry: Registry, { node, cluster, rollouts }: ServerDeps): void {
+  const apps = (): (readonly [Labels, AppState])[] => {
     const { group } = node.labels()
     const value = rollouts.groups.known(group)
-    const present = value === undefined ? [] : appsOf(value).filter(app => !isUndeployed(app))
-    return present.map(app => [{ group, app: app.layer }, app])
+    if (value === undefined) return []
+    const present = appsOf(value).filter(app => !isUndeployed(app))
+    return present.map(({ layer }) => [{ group, app: layer }, appState(value, layer)])
   }
   register(registry, {
     labelNames: ['group', 'app', 'phase'],
@@ -134,20 +142,16 @@ function registerGroup(registry: Registry, { node, rollouts }: ServerDeps): void
     ],
   })
 
-  async function jobsOf([labels, { jobs = [], target }]: readonly [Labels, App]): Promise<
-    (readonly [Labels, RunEnd[]])[]
-  > {
-    if (jobs.length === 0 || target === null) return []
-    // The ledger also remembers the pre-deploy command, and jobs that the release no longer has.
-    const manifest = await rollouts.appPeers
-      .manifest(target.image, timeLimit(MANIFEST_TIMEOUT_MS))
-      .catch(() => undefined)
-    const isCurrent = (name: string): boolean =>
-      manifest === undefined ? name !== PRE_DEPLOY : Object.hasOwn(manifest.release?.run.jobs ?? {}, name)
-    return jobs.flatMap(({ name, runs }) => {
-      // A run that fleetd ended, as for a deploy, says nothing about the job.
-      const ends = runs.flatMap(({ end }) => (end === null || end.outcome === 'stopped' ? [] : end))
-      return isCurrent(name) && ends.length > 0 ? [[{ ...labels, job_name: name }, ends] as const] : []
+  async function jobsOf([labels, app]: readonly [Labels, AppState]): Promise<(readonly [Labels, JobState])[]> {
+    const manifest = app.target && (await rollouts.appPeers.manifest(app.target.image, timeLimit(MANIFEST_TIMEOUT_MS)))
+    const jobs = (manifest?.release && readableSettingsOf(manifest.release)?.jobs) ?? {}
+    const problems = jobProblems(app, jobs, { now: cluster.fleetTime(), find: id => cluster.members()?.find(id) })
+    return Object.keys(jobs).map(name => {
+      const ends = jobOf(app, name)?.runs.flatMap(({ end }) => end ?? []) ?? []
+      return [
+        { ...labels, job_name: name },
+        { ends, hasProblem: problems.some(({ job }) => job === name) },
+      ]
     })
   }
   register(registry, {
@@ -161,4 +165,11 @@ function registerGroup(registry: Registry, { node, rollouts }: ServerDeps): void
 export function registerAppMetrics(registry: Registry, deps: ServerDeps): void {
   registerHost(registry, deps)
   registerGroup(registry, deps)
+  register(registry, {
+    labelNames: ['kind', 'severity', 'group', 'app'],
+    // Alerts with the same labels add up.
+    rows: async () =>
+      deps.alerts.list().map(({ kind, severity, group, app = '' }) => [{ kind, severity, group, app }, 1] as const),
+    columns: [['fleet_alerts', 'Open alerts of the fleet, as in its notifications.', Number]],
+  })
 }

@@ -61,8 +61,9 @@ test('exports exactly the documented metrics', async () => {
       expect([...labels.matchAll(/(\w+)="/g)].map(([, label]) => label).sort(), name).toEqual([...metric.labels].sort())
       expect(Number(value), name).not.toBeNaN()
     }
-    // These need a rollout or an app.
-    if (!/^fleet_(rollout|snapshot|app|job|certificate)_/.test(name)) expect(samples.length, name).toBeGreaterThan(0)
+    // These need a rollout, an app or trouble.
+    if (!/^fleet_(rollout_|snapshot_|app_|job_|certificate_|alerts)/.test(name))
+      expect(samples.length, name).toBeGreaterThan(0)
   }
   expect(body).toContain('fleet_members{status="alive"} ')
 })

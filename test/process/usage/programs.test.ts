@@ -114,6 +114,7 @@ describe.skipIf(lacks(...NEEDS))('what programs use', () => {
     for (const sample of [
       'fleet_app_rollout{group="web",app="shop",phase="rolled-back"} 1',
       'fleet_app_rollout{group="web",app="blog",phase="done"} 1',
+      'fleet_alerts{kind="job-failing",severity="problem",group="web",app="blog"} 1',
       'fleet_app_healthy{group="web",app="shop"} 1',
       'fleet_job_failed{group="web",app="blog",job_name="bad"} 1',
       'fleet_job_failed{group="web",app="blog",job_name="good"} 0',
