@@ -90,6 +90,7 @@ class FleetAlerts implements Alerts {
       signal,
       stored: file.initial?.queues ?? {},
       confirm: receipt => fire(RECEIPT_EVENT, receipt),
+      mayBeCutOff: () => this.watch.mayBeCutOff(),
       onChange: () => this.save(),
     })
     this.notifications = new Notifications(node, secrets, this.notifier)

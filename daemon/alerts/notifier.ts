@@ -14,7 +14,7 @@ import {
   notifyName,
   type Receipt,
 } from '../../protocol/index.ts'
-import { isInMinority, MAX_LOOK_GAP_MS, Outbox, receiptOf, type StoredQueue } from '../../rollout/index.ts'
+import { MAX_LOOK_GAP_MS, Outbox, receiptOf, type StoredQueue } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Secrets } from '../host/secrets/index.ts'
@@ -22,7 +22,6 @@ import type { Network } from '../network/index.ts'
 import { defineRpc, message, type ResponseOf } from '../network/rpc/define.ts'
 import { deliver } from './deliver.ts'
 import { sendersOf, Targets } from './targets.ts'
-import { presentMembers } from './watch.ts'
 
 /** Any member may ask for a test message, so they are limited. */
 const TEST_RATE = { perSecond: 0.1, burst: 6 }
@@ -46,6 +45,7 @@ export interface NotifierInit {
   readonly signal: AbortSignal
   /** Tells the fleet that a message has arrived. */
   confirm(receipt: Receipt): Promise<void>
+  mayBeCutOff(): boolean
   onChange(): void
 }
 
@@ -115,7 +115,7 @@ export class Notifier {
     }
     const due = outbox.next(now, {
       turn: sendersOf(this.node, target).findIndex(({ id }) => id === this.node.network.self),
-      isInMinority: isInMinority(presentMembers(this.node)),
+      isInMinority: this.init.mayBeCutOff(),
       awakeSince: this.awakeSince,
     })
     if (due !== undefined) void this.send(name, target, outbox, due)

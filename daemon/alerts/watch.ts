@@ -53,7 +53,7 @@ interface Survey {
 }
 
 /** The members that have not left. The lists of the groups are cached, unlike that of the fleet. */
-export const presentMembers = ({ directory }: Pick<NodeContext, 'directory'>): MemberSnapshot[] =>
+const presentMembers = ({ directory }: Pick<NodeContext, 'directory'>): MemberSnapshot[] =>
   directory.groups().flatMap(group => directory.inGroup(group))
 
 export class Watch {
@@ -76,8 +76,17 @@ export class Watch {
     this.reporter.heard(this.node.now())
   }
 
+  /** A host that has had no quorum since it started may not have heard of the other members. */
+  private knowsFleet(): boolean {
+    return this.init.ledger.known(this.node.labels().group) !== undefined
+  }
+
+  mayBeCutOff(): boolean {
+    return !this.knowsFleet() || isInMinority(presentMembers(this.node))
+  }
+
   look(): void {
-    const { directory, network, trust, labels, now } = this.node
+    const { directory, network, trust, now } = this.node
     if (this.isSurelyNoReporter()) return
     const members = presentMembers(this.node)
     this.reporters = inTurnOrder(members)
@@ -86,7 +95,6 @@ export class Watch {
     const groups = this.reporters.includes(network.self) ? directory.groups().filter(directory.sizeOf) : []
     this.surveys = new Map(groups.map(group => [group, this.survey(group)]))
     if (groups.length === 0) return
-    const isKnown = (group: string): boolean => this.init.ledger.known(group) !== undefined
     const due = this.reporter.look(
       { steady: now(), wall: wallClock() },
       {
@@ -94,9 +102,9 @@ export class Watch {
         reporters: this.reporters,
         troubles: [...this.surveys.values()].flatMap(({ troubles }) => troubles),
         members,
-        isInMinority: isInMinority(members),
-        // A host that has had no quorum since it started may not have heard of the other members.
-        canJudge: group => isKnown(labels().group) && (isKnown(group) || !groups.includes(group)),
+        isInMinority: this.mayBeCutOff(),
+        canJudge: group =>
+          this.knowsFleet() && (this.init.ledger.known(group) !== undefined || !groups.includes(group)),
       },
     )
     if (due.length > 0 && !this.isAnnouncing) void this.announce(due)
