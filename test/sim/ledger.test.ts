@@ -132,8 +132,9 @@ const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
 ]
 const CAUGHT_WITH_JOBS: typeof CAUGHT = [
   ['claim-by-gossip', 'J1: preDeploy of api started twice', 3],
-  ['job-restarted', 'J1: tick of app started twice', 1],
-  ['lost-at-once', 'J1: tick of app overlaps itself', 61],
+  ['job-restarted', 'J1: tick of app started twice', 5],
+  ['manual-as-scheduled', 'J1: a manual run of tick', 1],
+  ['lost-at-once', 'J1: tick of app overlaps itself', 36],
   ['pre-deploy-ignored', 'J1: a host took generation', 7],
 ]
 const CAUGHT_WITH_DATA: typeof CAUGHT = [

@@ -9,6 +9,7 @@ import {
   type JobHost,
   type JobInput,
   type LocalRun,
+  newRunId,
 } from '../../../rollout/index.ts'
 import { appOf } from './checks/read.ts'
 import { propose } from './proposals.ts'
@@ -22,6 +23,8 @@ const JOBS = { tick: { schedule: '* * * * * *', timezone: 'UTC', timeout: TIMEOU
 /** The delay between successive hosts' attempts to claim a job run. Shorter than in the daemon, to provoke races. */
 const TURN_MS = 30
 const CHECK_MS = 1_000
+/** An operator asks a host for a manual run at one in this many of its observations. */
+const REQUEST_ODDS = 40
 
 export function bootJobs(world: World, host: Host, layer: Layer): void {
   if (!hasCommands(world.schedule)) return
@@ -54,6 +57,11 @@ export function observeJobs(world: World, host: Host, layer: Layer): void {
     delayOf: () => TURN_MS * world.all.indexOf(host),
   }
   input(world, host, layer, { type: 'situation', app, host: state })
+  if (!world.faulty || !world.schedule.jobs || world.random.int(REQUEST_ODDS) > 0) return
+  const id = newRunId(world.random)
+  world.checks.jobs.requested(id)
+  world.tally['job-requested'] += 1
+  input(world, host, layer, { type: 'request', job: 'tick', id })
 }
 
 function input(world: World, host: Host, layer: Layer, next: JobInput): void {
@@ -83,7 +91,9 @@ function perform(world: World, host: Host, layer: Layer, effect: JobEffect): voi
   // disk.
   if (world.faulty && action.type === 'claim' && world.random.int(30) === 0)
     world.at(host, world.random.int(60), host.kill)
-  propose(world, host, action, outcome => {
+  const sent =
+    world.broken === 'manual-as-scheduled' && action.type === 'claim' ? { ...action, manual: undefined } : action
+  propose(world, host, sent, outcome => {
     const app = outcome.type === 'no-quorum' ? null : appState(outcome.value, layer.name)
     input(world, host, layer, { type: 'answered', action, app })
   })

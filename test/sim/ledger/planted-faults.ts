@@ -53,6 +53,7 @@ export const PLANTED = {
   'ports-ignored': 'voters assign replicas without regard to ports',
   'outage-unnoticed': 'a host that has lost its network blames the image for its failing checks',
   'claim-by-gossip': 'a host starts a job if the last value that it heard of shows no other claim',
+  'manual-as-scheduled': 'the voters take a manual run of a job for a scheduled one',
   'job-restarted': 'a daemon that restarts runs the commands again that it finds on its disk',
   'lost-at-once': 'voters give up a run as soon as its host cannot be reached',
   'pre-deploy-ignored': 'hosts and voters do not wait for the pre-deploy command',

@@ -138,6 +138,7 @@ export const EVENTS = {
   'rogue-for-itself': 'the rogue proposed something for itself',
   'rogue-for-other': 'the rogue proposed something for another host, or in its roster position',
   'job-started': 'a scheduled job started',
+  'job-requested': 'an operator asked for a manual run of a job',
   'job-adopted': 'a daemon found the record of a job that an earlier one had started',
   'job-record-lost': "a host's disk was restored without the record of a job",
   'job-lost': 'voters ended the run of a host that was gone',

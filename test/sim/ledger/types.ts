@@ -415,6 +415,8 @@ export interface DenialCheck {
  * per scheduled time, and its runs never overlap.
  */
 export interface JobCheck {
+  /** An operator has asked for the manual run with this id. It must start at most once, and use up no scheduled time. */
+  requested(id: number): void
   started(host: Host, layer: Layer, task: Task): void
   /** Checks that the plan's pre-deploy command succeeded before this layer starts to switch to the new image. */
   flips(layer: Layer): void

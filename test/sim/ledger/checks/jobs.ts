@@ -5,12 +5,20 @@ import { appOf } from './read.ts'
 export function createJobCheck(world: () => World): JobCheck {
   const started: { readonly host: Host; readonly app: string; readonly task: Task; readonly era: number }[] = []
   const found = (text: string): void => void world().watch.violations.push(`J1: ${text}`)
+  const manual = new Set<number>()
+  const timeOf = ({ id, due }: Task['run']): string => (manual.has(id) ? `request ${id}` : `${due}`)
   return {
+    requested: id => void manual.add(id),
     started(host, { name: app }, task) {
       const { now, watch, plans, recovery } = world()
       const { job, due } = task.run
       const earlier = started.filter(each => each.app === app && each.task.run.job === job)
-      if (earlier.some(each => each.task.run.due === due)) found(`${job} of ${app} started twice for ${due}`)
+      if (earlier.some(each => timeOf(each.task.run) === timeOf(task.run)))
+        found(`${job} of ${app} started twice for ${timeOf(task.run)}`)
+      // Only whole seconds are scheduled.
+      const used = appOf(watch.newest(), app)?.jobs?.find(({ name }) => name === job)?.used ?? []
+      if (job !== PRE_DEPLOY && used.flat().some(time => time % 1_000 !== 0))
+        found(`a manual run of ${job} of ${app} has used up scheduled times`)
       const isAsked = [...plans.values()].some(({ body }) => body.generation === due && body.preDeploy === true)
       if (job === PRE_DEPLOY && !isAsked) found(`a pre-deploy command started for generation ${due}, which has none`)
       // Runs may overlap after a write-off or recovery, because either can declare a host gone while it still runs a
