@@ -1,7 +1,8 @@
 import type { settings } from '../../../../protocol/index.ts'
 import { colouredName } from '../process/colours.ts'
 import type { ProcessInfo } from '../process/process-table.ts'
-import type { Whereabouts } from '../runtime.ts'
+import type { Runtime, Whereabouts } from '../runtime.ts'
+import type { Workload } from '../workload.ts'
 import type { Instance, LayerParts } from './instance.ts'
 import type { Instances } from './instances.ts'
 
@@ -25,6 +26,15 @@ export interface MeteredApp {
   /** How often fleetd has restarted the program after a failure, since the daemon started. */
   readonly restarts: number
   readonly runs: readonly MeteredRun[]
+}
+
+/** A volume that is invalid on this host keeps its own app from starting, but must not end the measuring of the others. */
+function volumesOf(runtime: Runtime, workload: Workload): string[] {
+  try {
+    return runtime.hostVolumes?.(workload) ?? []
+  } catch {
+    return []
+  }
 }
 
 /** Says what there is to measure of a layer. */
@@ -59,7 +69,7 @@ export class Metering {
     if (workload === undefined || runtime === undefined) return undefined
     const { current, all } = this.instances()
     // Only a started instance has the variables in its volumes expanded.
-    const volumes = runtime.hostVolumes?.({ ...workload, run: current.run() }) ?? []
+    const volumes = volumesOf(runtime, { ...workload, run: current.run() })
     return {
       stack: workload.run.stack,
       limits: workload.run.resources,
