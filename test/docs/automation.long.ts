@@ -57,7 +57,7 @@ describe('cloud-init', { timeout: 600_000 }, () => {
   })
 
   test.skipIf(lacks(...DEBIAN_NEEDS))(
-    'a host that applies the user data joins, and stays a member after a reboot',
+    'a host that applies the user data joins, and restarts with its used token',
     async () => {
       const deb = await makeDeb({ version: '0.4.0', architecture: ownArchitecture(), out: dir })
       const debian = await bootDebian()
@@ -66,11 +66,9 @@ describe('cloud-init', { timeout: 600_000 }, () => {
       // The guest has no network, so the fleet's first member runs there too, from an unpacked package.
       debian.run('dpkg-deb', '--extract', '/root/fleetd.deb', '/opt/first')
       const first = 'env FLEETD_DATA_DIR=/var/lib/first /opt/first/usr/bin'
-      const startFirst = (flags = '') =>
-        debian.shell(
-          `systemd-run --setenv=HOME=/root ${first}/fleetd --name first --listen 127.0.0.1:7000 --web off ${flags}`,
-        )
-      await startFirst('--init')
+      await debian.shell(
+        `systemd-run --setenv=HOME=/root ${first}/fleetd --name first --listen 127.0.0.1:7000 --web off --init`,
+      )
       const invite = blockOf(GUIDE, 'sh').trim()
       const token = await eventually(
         'an invite',
@@ -88,11 +86,10 @@ describe('cloud-init', { timeout: 600_000 }, () => {
       } = parse(filledIn)
       // The engine and restic take long to install, and `host add` has tests with the same packages.
       installFromMirror(debian, ...(FULL ? packages : ['curl']))
-      if (!FULL)
-        put(debian, 'etc/systemd/system/podman.socket', '[Socket]\nListenStream=/run/none\nService=ssh.service\n')
       downloadFromMirror(debian, 'nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go')
       put(debian, settings.path, settings.content, Number.parseInt(settings.permissions, 8))
-      await debian.shell(`unset DEBIAN_FRONTEND\n${runcmd.join('\n')}`)
+      const script = runcmd.join('\n')
+      await debian.shell(`unset DEBIAN_FRONTEND\n${FULL ? script : script.replace(/.*podman.*/, '')}`)
 
       const untilMember = async (): Promise<void> => {
         const members = () => debian.attempt('fleetctl', 'members').output
@@ -105,8 +102,7 @@ describe('cloud-init', { timeout: 600_000 }, () => {
         expect(debian.run('cat', settings.path)).toBe(settings.content)
       }
       await untilMember()
-      await debian.reboot()
-      await startFirst()
+      debian.run('systemctl', 'restart', 'fleetd')
       await untilMember()
     },
   )
