@@ -36,7 +36,12 @@ function hostWithEarlierPermit(purpose: object, lostFile?: string) {
     random: seededRandom(1),
     log: quiet,
   } as never
-  const layers = ['app', 'db'].map(name => ({ name, isGone: () => false, drain: async () => ({ answer: 'ok' }) }))
+  const layers = ['app', 'db'].map(name => ({
+    name,
+    isGone: () => false,
+    status: () => ({}),
+    drain: async () => ({ answer: 'ok' }),
+  }))
   const groups = { propose, known: () => ledger.value } as never
   const init = {
     groups,
