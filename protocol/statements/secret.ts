@@ -5,37 +5,12 @@ import { LIMITS } from '../limits.ts'
 import { digest, label, nodeId } from './fields.ts'
 import type { StatementKind } from './statement.ts'
 
+export * from './secret-names.ts'
+
 /** A secret's name, which is also the name of the environment variable that programs read it from. */
 export const secretName = z
   .string()
   .regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'expected the name of an environment variable, such as DATABASE_URL')
-
-/**
- * A stack's secret is stored under a name in the same alphabet, so that older daemons hold it and pass it on. A stack's
- * name has no capitals and no underscores, so the stored name can be split in only one way.
- */
-const IN_STACK = /^FLEET_([a-z0-9][a-z0-9_]*)_SECRET_(\w+)$/
-
-export const storedSecretName = (name: string, stack: string | undefined): string =>
-  stack === undefined ? name : `FLEET_${stack.replaceAll('-', '_')}_SECRET_${name}`
-
-/** Reverses `storedSecretName`. `stack` is undefined for a secret of the group. */
-export function splitSecretName(stored: string): { readonly name: string; readonly stack: string | undefined } {
-  const [, stack, name = stored] = IN_STACK.exec(stored) ?? []
-  return { name, stack: stack?.replaceAll('_', '-') }
-}
-
-/** How a stored secret is shown: `shop/NAME`, or `NAME` for a secret of the group. */
-export function secretTitle(stored: string): string {
-  const { name, stack } = splitSecretName(stored)
-  return stack === undefined ? name : `${stack}/${name}`
-}
-
-/** The arguments that name a stored secret in a `fleetctl secret` command. */
-export function secretArguments(stored: string, group: string): string {
-  const { name, stack } = splitSecretName(stored)
-  return `${name}${stack === undefined ? '' : ` --stack ${stack}`} --group ${group}`
-}
 
 /** A secret's payload is a random salt of this length, followed by the value in UTF-8. */
 export const SECRET_SALT_BYTES = 32

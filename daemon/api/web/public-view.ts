@@ -2,6 +2,7 @@
 //
 // A `reason` field can quote a check's command or URL, or a hook's output. Its wording depends on the fleetd version of
 // the host that wrote it, so it is always withheld entirely and never parsed.
+import type { PageRoute } from '../../../protocol/api/page.ts'
 import {
   type AppView,
   type DriftReportView,
@@ -55,10 +56,19 @@ const members = <T extends { readonly members: readonly MemberView[] }>(value: T
 const taint = (value: TaintView): TaintView =>
   value.why === 'manual' || value.why === 'hotfix' || value.why === 'age' ? value : withoutReason(value)
 
-const app = (value: AppView): AppView => ({
+const app = ({ outdatedSecrets: _, ...value }: AppView): AppView => ({
   ...value,
   rollout: value.rollout && withoutReason(value.rollout),
   ...(value.domains && { domains: value.domains.map(domain => ({ ...domain, problem: withhold(domain.problem) })) }),
+  // A problem can quote a check, or name a secret.
+  ...(value.problems && {
+    problems: value.problems.map(({ code, severity }) => ({
+      code,
+      severity,
+      text: `${code} ${WITHHELD.reason}`,
+      remedy: '',
+    })),
+  }),
   hosts: value.hosts.map(host => ({
     ...host,
     problem: withhold(host.problem),
@@ -91,10 +101,10 @@ const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): Dri
 })
 
 /**
- * The API routes that the web listener forwards. The route for the daemon's log is deliberately omitted. The POST
- * routes are open to every user, because they accept only signed statements.
+ * The rule for each route that the web listener forwards. The POST routes are open to every user, because they accept
+ * only signed statements.
  */
-export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
+export const WEB_ROUTES: { readonly [N in PageRoute]: View<N> } = {
   'GET /v1/info': unchanged,
   'GET /v1/members': members,
   'GET /v1/members/watch': members,
@@ -109,6 +119,14 @@ export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
   'GET /v1/images/:ref': image => (image.manifest.release === undefined ? image : undefined),
   'GET /v1/images/:ref/peers': unchanged,
   'GET /v1/apps': ({ apps, unknown }) => ({ apps: apps.map(app), unknown }),
+  'GET /v1/manifests/:digest': 'private',
+  // A job's schedule is a run setting.
+  'GET /v1/jobs/:group/:app': 'private',
+  'GET /v1/data/:group': 'private',
+  'GET /v1/usage': usage => ({ ...usage, hosts: usage.hosts.map(host => ({ ...host, disks: [] })) }),
+  'GET /v1/alerts': ({ alerts }) => ({
+    alerts: alerts.map(({ output: _, ...alert }) => ({ ...alert, cause: withhold(alert.cause) })),
+  }),
   'GET /v1/rollouts': ({ rollouts, concurrent }) => ({
     rollouts: rollouts.map(rollout),
     ...(concurrent && { concurrent: concurrent.map(rollout) }),
@@ -147,7 +165,7 @@ export function publicView(restriction: string): ResponseFilter {
     throw new FleetError('unauthorized', restriction)
   }
   return name => {
-    const view = WEB_ROUTES[name]
+    const view = WEB_ROUTES[name as PageRoute] as View<PageRoute> | undefined
     return typeof view === 'function' ? value => view(value as never) ?? refuse() : refuse()
   }
 }

@@ -1,6 +1,6 @@
 import { type ComponentChildren, createContext } from 'preact'
 import { useContext, useRef } from 'preact/hooks'
-import { ACCESS_PATH, type AccessView } from '../access-view.ts'
+import { ACCESS_PATH, type AccessView } from '../../../../protocol/api/page.ts'
 import { useAnswer } from './live.ts'
 
 /**
@@ -9,19 +9,19 @@ import { useAnswer } from './live.ts'
  */
 const POLL_MS = { first: 500, later: 10_000 }
 
-/** The daemon's explanation of why this user's access is restricted. Null if the user has full access. */
-export const Restriction = createContext<string | null>(null)
+/** What this user may see and do. */
+export const Access = createContext<AccessView>({ restriction: null })
 
-/** Polls the daemon for this user's access restriction. Returns undefined until the first response. */
-export function useRestriction(): string | null | undefined {
-  const known = useRef<string | null | undefined>(undefined)
+/** Polls the server for this user's access. Returns undefined until the first response. */
+export function useAccess(): AccessView | undefined {
+  const known = useRef<AccessView | undefined>(undefined)
   const answer = useAnswer<AccessView>(`.${ACCESS_PATH}`, known.current === undefined ? POLL_MS.first : POLL_MS.later)
-  if (answer.state === 'answered') known.current = answer.value.restriction
+  if (answer.state === 'answered') known.current = answer.value
   return known.current
 }
 
 export function AccessNotice() {
-  const restriction = useContext(Restriction)
+  const { restriction } = useContext(Access)
   if (restriction === null) return null
   return (
     <details class="why restricted">
@@ -42,7 +42,7 @@ interface PrivateProps {
 
 /** Renders its children if the user has full access, and otherwise suggests the equivalent fleetctl command. */
 export function Private({ title, what = 'This', command, children }: PrivateProps) {
-  if (useContext(Restriction) === null) return <>{children}</>
+  if (useContext(Access).restriction === null) return <>{children}</>
   return (
     <>
       {title !== undefined && <h1>{title}</h1>}

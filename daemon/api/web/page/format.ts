@@ -11,6 +11,24 @@ export function ageOf(milliseconds: number): string {
   return 'now'
 }
 
+/** Formats a time relative to `now`, such as `3 min ago` or `in 2 h`. */
+export function whenOf(at: number, now: number): string {
+  const age = ageOf(Math.abs(now - at))
+  return age === 'now' ? age : at < now ? `${age} ago` : `in ${age}`
+}
+
+/** Processor use as a share of one core: `0.4 %`, `250 %`. */
+export const coresOf = (cores: number): string => `${(cores * 100).toFixed(cores > 0 && cores < 0.1 ? 1 : 0)} %`
+
+/** A release without its app's name: `v2` for `shop:v2`. */
+export function releaseOf(app: string, { digest, version }: { digest: string; version: string | null }): string {
+  if (version === null) return short(digest)
+  return version.startsWith(`${app}:`) ? version.slice(app.length + 1) : version
+}
+
+/** Whether outside text may become a link. A wildcard domain names no page. */
+export const isWebUrl = (text: string): boolean => /^https?:\/\/[^\s*]+$/i.test(text) && URL.canParse(text)
+
 /** Bytes in binary units: `12.3 MiB`. */
 export function bytesOf(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']

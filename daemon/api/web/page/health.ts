@@ -5,7 +5,17 @@ import { CHANGING, type Fleet } from './fleet.ts'
 type Layer = MemberView['layers'][number]
 
 /** The health states of a layer on one host, in the order in which health bars show them. */
-const LAYER_HEALTHS = ['healthy', 'completed', 'other', 'changing', 'failing', 'down', 'unknown', 'empty'] as const
+const LAYER_HEALTHS = [
+  'healthy',
+  'completed',
+  'other',
+  'changing',
+  'failing',
+  'down',
+  'unknown',
+  'stopped',
+  'empty',
+] as const
 export type LayerHealth = (typeof LAYER_HEALTHS)[number]
 
 export interface Part {
@@ -23,6 +33,7 @@ export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> =
   failing: { kind: 'bad', word: 'failing' },
   down: { kind: 'bad', word: 'unreachable' },
   unknown: { kind: 'unsure', word: 'health unknown' },
+  stopped: { kind: 'unsure', word: 'stopped' },
   empty: { kind: 'unsure', word: 'not installed' },
 }
 
@@ -37,7 +48,7 @@ export function layerHealthOf(member: MemberView, layer: Layer | undefined): Lay
   const health = layer.health ?? member.health
   if (health === 'failing' || (layer.health === undefined && layer.state === 'failed')) return 'failing'
   if (health !== 'passing') return 'unknown'
-  return layer.completed === undefined ? 'healthy' : 'completed'
+  return layer.completed === undefined ? 'healthy' : layer.completed === 'stopped' ? 'stopped' : 'completed'
 }
 
 /** Returns the health to show for a host that does not run the target image, which is never green. */

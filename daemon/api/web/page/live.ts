@@ -1,13 +1,18 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { MembersChange } from '../../../../protocol/index.ts'
+import { eventsOf } from '../../../../protocol/api/server-events.ts'
+import type { MembersChange, Problem } from '../../../../protocol/index.ts'
 import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
+import { authorization } from './token.ts'
 
-/** Milliseconds before reopening a stream that the daemon refused. */
+/** Milliseconds before reopening a stream that has ended. */
 const RETRY = 3_000
 /** The daemon's time limits for answering a poll, the first request for a long list, and a submitted document. */
 const WAIT_SECONDS = { poll: 5, first: 120, send: 10 }
-/** Milliseconds before retrying a failed one-off request. */
+/** Milliseconds before retrying a failed one-off request, or a poll that the daemon does not offer to this user. */
 const ONCE_MORE = 30_000
+/** A poll that was slow waits this many times as long as it took, up to `mostMs`, so that a large fleet is asked less. */
+const SLOW_POLL = { factor: 5, mostMs: 30_000 }
+const NOT_RESPONDING = 'the server of this page is not responding; if that was "fleetctl ui", start it again'
 /**
  * A request is aborted this many milliseconds after the daemon's time limit has passed. Otherwise it would hang on a
  * dead SSH tunnel, which reports no error.
@@ -16,48 +21,58 @@ const SILENCE = 10_000
 
 export type Connection = 'connecting' | 'live' | 'lost'
 
+interface Follower<U> {
+  open(): void
+  update(update: U): void
+  /** The stream has ended, and will be opened again. `problem` is the server's explanation, if it gave one. */
+  lost(problem: string | undefined): void
+}
+
 /**
  * Follows an event stream until `stop` is called, and calls `open` each time it connects. The stream is closed while
  * the tab is hidden, because a browser allows only six connections per server.
  */
-export function follow<U>(
-  path: string,
-  on: { open(): void; update(update: U): void; lost(): void; problem?(detail: string): void },
-): () => void {
-  let source: EventSource | undefined
+export function follow<U>(path: string, on: Follower<U>): () => void {
+  let current: AbortController | undefined
   let retry: ReturnType<typeof setTimeout> | undefined
   const close = (): void => {
     clearTimeout(retry)
-    source?.close()
-    source = undefined
+    current?.abort()
   }
-  const connect = (): void => {
+  const connect = async (): Promise<void> => {
     close()
-    const mine = new EventSource(path)
-    source = mine
-    mine.addEventListener('open', () => on.open())
-    mine.addEventListener('update', event => on.update(JSON.parse((event as MessageEvent<string>).data) as U))
-    mine.addEventListener('problem', event => {
-      on.problem?.((JSON.parse((event as MessageEvent<string>).data) as { detail: string }).detail)
-      close()
-      retry = setTimeout(connect, RETRY)
-    })
-    mine.addEventListener('error', () => {
-      on.lost()
-      // EventSource reconnects after a network error, but not after an HTTP error.
-      if (mine.readyState === EventSource.CLOSED && mine === source) retry = setTimeout(connect, RETRY)
-    })
+    if (document.hidden) return
+    current = new AbortController()
+    const { signal } = current
+    const problem = await readStream(path, signal, on).catch(() => undefined)
+    if (signal.aborted) return
+    on.lost(problem)
+    retry = setTimeout(connect, RETRY)
   }
-  const onVisibilityChange = (): void => {
-    if (document.hidden) close()
-    else if (source === undefined) connect()
-  }
-  document.addEventListener('visibilitychange', onVisibilityChange)
-  onVisibilityChange()
+  document.addEventListener('visibilitychange', connect)
+  void connect()
   return () => {
-    document.removeEventListener('visibilitychange', onVisibilityChange)
+    document.removeEventListener('visibilitychange', connect)
     close()
   }
+}
+
+/** Reads a stream to its end, and returns the problem that ended it. EventSource cannot send a token in a header. */
+async function readStream<U>(path: string, signal: AbortSignal, on: Follower<U>): Promise<string | undefined> {
+  const response = await fetch(path, { signal, headers: authorization() })
+  if (!response.ok) return ((await response.json()) as Problem).detail
+  on.open()
+  for await (const { event, data } of eventsOf(chunksOf(response.body!))) {
+    if (event === 'problem') return (JSON.parse(data) as Problem).detail
+    if (event === 'update') on.update(JSON.parse(data) as U)
+  }
+  return undefined
+}
+
+/** Safari cannot iterate over a stream. */
+async function* chunksOf(stream: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = stream.getReader()
+  for (let read = await reader.read(); !read.done; read = await reader.read()) yield read.value
 }
 
 /** Subscribes to the member list, and returns it with the state of the connection. */
@@ -69,9 +84,9 @@ export function useFleet(): { fleet: Fleet; connection: Connection } {
     return follow<MembersChange>('v1/members/watch', {
       open() {
         read = createFleetReader()
-        setConnection('live')
       },
       update(change) {
+        setConnection('live')
         const next = read(change)
         if (next !== undefined) setFleet(next)
       },
@@ -81,84 +96,94 @@ export function useFleet(): { fleet: Fleet; connection: Connection } {
   return { fleet, connection }
 }
 
-export type RequestState<T> =
-  | { readonly state: 'asking' }
+export type Reply<T> =
   | { readonly state: 'answered'; readonly value: T }
-  | { readonly state: 'refused'; readonly reason: string }
+  /** `code` is undefined if the server did not answer. */
+  | { readonly state: 'refused'; readonly reason: string; readonly code?: Problem['code'] }
+export type RequestState<T> = { readonly state: 'asking' } | Reply<T>
 
-/**
- * Fetches `path` once, or polls it while the tab is visible. For a long append-only result, `grown` says how to request
- * and merge only the new part.
- */
+const ASKING = { state: 'asking' } as const
+
+export const valueIn = <T>(answer: RequestState<T>): T | undefined =>
+  answer.state === 'answered' ? answer.value : undefined
+
+interface AnswerOptions<T> {
+  /** For a long append-only result: how to request and merge only the new part. */
+  readonly grown?: { readonly rest: (known: T) => string; readonly join: (known: T, more: T) => T }
+  /** When this changes, the path is fetched at once. The last answer stays until the new one arrives. */
+  readonly refreshOn?: unknown
+}
+
+/** Fetches `path` once, or polls it while the tab is visible. Without a path, it never has an answer. */
 export function useAnswer<T>(
-  path: string,
+  path: string | undefined,
   everyMs?: number,
-  grown?: { readonly rest: (known: T) => string; readonly join: (known: T, more: T) => T },
+  options: AnswerOptions<T> = {},
 ): RequestState<T> {
-  const [answer, setAnswer] = useState<RequestState<T>>({ state: 'asking' })
+  const { grown, refreshOn } = options
+  const [last, setLast] = useState<{ readonly path: string; readonly reply: Reply<T> }>()
   useEffect(() => {
-    setAnswer({ state: 'asking' })
+    if (path === undefined) return
     const gone = new AbortController()
     let timer: ReturnType<typeof setTimeout> | undefined
     let known: T | undefined
     const ask = async (): Promise<void> => {
-      let isRefused = document.hidden
-      if (!document.hidden) {
-        const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
-        // Allow more time for the first request of an append-only list, because that response may be large.
-        const isFirst = grown !== undefined && known === undefined
-        const waitSeconds =
-          everyMs === undefined
-            ? undefined
-            : isFirst
-              ? WAIT_SECONDS.first
-              : Math.max(WAIT_SECONDS.poll, everyMs / 1_000)
-        const next = await askOnce<T>(asked, gone.signal, waitSeconds)
-        if (gone.signal.aborted) return
-        isRefused = next.state === 'refused'
-        if (next.state !== 'answered') setAnswer(next)
-        else {
-          known = known === undefined || grown === undefined ? next.value : grown.join(known, next.value)
-          setAnswer({ state: 'answered', value: known })
-        }
+      if (document.hidden)
+        return document.addEventListener('visibilitychange', ask, { once: true, signal: gone.signal })
+      const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
+      // Allow more time for the first request of an append-only list, because that response may be large.
+      const least = grown !== undefined && known === undefined ? WAIT_SECONDS.first : WAIT_SECONDS.poll
+      const start = performance.now()
+      let reply = await request<T>(asked, everyMs && Math.max(least, everyMs / 1_000), { signal: gone.signal })
+      if (gone.signal.aborted) return
+      if (reply.state === 'answered') {
+        known = known === undefined || grown === undefined ? reply.value : grown.join(known, reply.value)
+        reply = { state: 'answered', value: known }
       }
-      if (everyMs !== undefined) timer = setTimeout(ask, everyMs)
-      else if (isRefused) timer = setTimeout(ask, ONCE_MORE)
+      setLast({ path, reply })
+      const delay = delayAfter(reply, everyMs, performance.now() - start)
+      if (delay !== undefined) timer = setTimeout(ask, delay)
     }
     void ask()
     return () => {
       gone.abort()
       clearTimeout(timer)
     }
-  }, [path, everyMs])
-  return answer
+  }, [path, everyMs, refreshOn])
+  return last !== undefined && last.path === path ? last.reply : ASKING
 }
 
-/** Sends one GET request. `waitSeconds` limits how long the daemon may take; undefined means no limit. */
-async function askOnce<T>(path: string, gone: AbortSignal, waitSeconds: number | undefined): Promise<RequestState<T>> {
+function delayAfter(reply: Reply<unknown>, everyMs: number | undefined, tookMs: number): number | undefined {
+  if (reply.state === 'answered')
+    return everyMs && Math.max(everyMs, Math.min(tookMs * SLOW_POLL.factor, SLOW_POLL.mostMs))
+  return everyMs === undefined || reply.code === 'not-found' || reply.code === 'unauthorized' ? ONCE_MORE : everyMs
+}
+
+/** Sends one request. `waitSeconds` limits how long the daemon may take; undefined means no limit. */
+async function request<T>(
+  path: string,
+  waitSeconds: number | undefined,
+  { signal, body }: { readonly signal?: AbortSignal; readonly body?: unknown },
+): Promise<Reply<T>> {
   try {
-    const limited = waitSeconds === undefined ? [] : [AbortSignal.timeout(waitSeconds * 1_000 + SILENCE)]
-    const headers: HeadersInit = waitSeconds === undefined ? {} : { prefer: `wait=${waitSeconds}` }
-    const response = await fetch(path, { signal: AbortSignal.any([gone, ...limited]), headers })
-    const body = (await response.json()) as T & { detail?: string }
-    if (response.ok) return { state: 'answered', value: body }
-    return { state: 'refused', reason: body.detail ?? `status ${response.status}` }
+    const limit = waitSeconds === undefined ? [] : [AbortSignal.timeout(waitSeconds * 1_000 + SILENCE)]
+    const headers = {
+      ...authorization(),
+      ...(waitSeconds !== undefined && { prefer: `wait=${waitSeconds}` }),
+      ...(body !== undefined && { 'content-type': 'application/json' }),
+    }
+    const posted = body !== undefined && { method: 'POST', body: JSON.stringify(body) }
+    const response = await fetch(path, { signal: AbortSignal.any([signal ?? [], limit].flat()), headers, ...posted })
+    const value: unknown = await response.json()
+    if (response.ok) return { state: 'answered', value: value as T }
+    const { detail = `status ${response.status}`, code } = value as Problem
+    return { state: 'refused', reason: detail, code }
   } catch {
-    return { state: 'refused', reason: 'the daemon is not responding' }
+    return { state: 'refused', reason: NOT_RESPONDING }
   }
 }
 
-/** Posts `body`. Returns the error message, or undefined on success. */
-export async function send(path: string, body: unknown): Promise<string | undefined> {
-  try {
-    const headers = { 'content-type': 'application/json', prefer: `wait=${WAIT_SECONDS.send}` }
-    const response = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) })
-    if (response.ok) return undefined
-    return ((await response.json()) as { detail?: string }).detail ?? `status ${response.status}`
-  } catch {
-    return 'the daemon is not responding'
-  }
-}
+export const send = <T>(path: string, body: unknown): Promise<Reply<T>> => request(path, WAIT_SECONDS.send, { body })
 
 /** The current time, updated every second. */
 export function useNow(): number {

@@ -1,16 +1,19 @@
 import { render } from 'preact'
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Info, RolloutList } from '../../../../protocol/index.ts'
-import { AccessNotice, Private, Restriction, useRestriction } from './access.tsx'
+import { Access, AccessNotice, Private, useAccess } from './access.tsx'
 import { LostQuorums } from './diagnosis.tsx'
 import { type Fleet, replacingIn, withReplacing } from './fleet.ts'
 import { short } from './format.ts'
-import { type Connection, useAnswer, useFleet } from './live.ts'
+import { type Connection, useAnswer, useFleet, valueIn } from './live.ts'
 import { type PageRoute, parseRoute } from './route.ts'
-import { App, AppsView } from './views/apps.tsx'
+import { allRollouts } from './summary.ts'
+import { takeToken } from './token.ts'
+import { App } from './views/app/app.tsx'
 import { Audit } from './views/audit.tsx'
 import { DivergenceView } from './views/divergence.tsx'
 import { Events } from './views/events.tsx'
+import { Home } from './views/home.tsx'
 import { Image, ImagesView } from './views/images.tsx'
 import { Member } from './views/member.tsx'
 import { MembersView } from './views/members.tsx'
@@ -18,8 +21,8 @@ import { Overview } from './views/overview.tsx'
 import { Rollout, Rollouts } from './views/rollouts.tsx'
 
 const PLACES = [
-  { view: 'fleet', also: 'fleet', link: '#/', word: 'Fleet' },
-  { view: 'apps', also: 'app', link: '#/apps', word: 'Apps' },
+  { view: 'apps', also: 'app', link: '#/', word: 'Apps' },
+  { view: 'fleet', also: 'fleet', link: '#/fleet', word: 'Fleet' },
   { view: 'members', also: 'member', link: '#/members', word: 'Members' },
   { view: 'rollouts', also: 'rollout', link: '#/rollouts', word: 'Rollouts' },
   { view: 'images', also: 'image', link: '#/images', word: 'Images' },
@@ -37,11 +40,11 @@ const CONNECTION_WORDS: Readonly<Record<Connection, string>> = {
 function Page() {
   const route = useRoute()
   const { fleet, connection } = useFleet()
-  const answer = useAnswer<Info>('v1/info', 10_000)
+  const answer = useAnswer<Info>('v1/info', 10_000, { refreshOn: connection === 'lost' })
   const info = answer.state === 'answered' ? answer.value : undefined
   // Treat a failed poll as a lost connection, because a dead event stream looks the same as an idle one.
   const now = answer.state === 'refused' ? 'lost' : connection
-  const restriction = useRestriction()
+  const access = useAccess()
   const main = useRef<HTMLElement>(null)
   const nav = useRef<HTMLElement>(null)
   const place = 'name' in route ? `${route.view} ${route.name}` : route.view
@@ -94,12 +97,17 @@ function Page() {
               joins one.
             </p>
           </>
-        ) : fleet.whole && restriction !== undefined ? (
-          <Restriction.Provider value={restriction}>
+        ) : fleet.whole && access !== undefined ? (
+          <Access.Provider value={access}>
+            {answer.state === 'refused' && (
+              <p class="why problem payload" role="alert">
+                What you see may be out of date: {answer.reason}.
+              </p>
+            )}
             <AccessNotice />
             <LostQuorums />
             <View route={route} listed={fleet} info={info} />
-          </Restriction.Provider>
+          </Access.Provider>
         ) : (
           <p class="quiet">{answer.state === 'refused' ? answer.reason : 'Loading members …'}</p>
         )}
@@ -108,22 +116,26 @@ function Page() {
   )
 }
 
-function useReplacing(fleet: Fleet): Fleet {
-  const answer = useAnswer<RolloutList>('v1/rollouts', 2_000)
-  const nodes =
-    answer.state === 'answered' ? replacingIn([...answer.value.rollouts, ...(answer.value.concurrent ?? [])]) : []
-  return useMemo(() => withReplacing(fleet, nodes), [fleet, nodes.join()])
-}
-
 function View({ route, listed, info }: { route: PageRoute; listed: Fleet; info: Info | undefined }) {
-  const fleet = useReplacing(listed)
+  const list = valueIn(useAnswer<RolloutList>('v1/rollouts', 2_000))
+  const rollouts = list === undefined ? [] : allRollouts(list)
+  const replacing = replacingIn(rollouts)
+  const fleet = useMemo(() => withReplacing(listed, replacing), [listed, replacing.join()])
   switch (route.view) {
     case 'fleet':
       return <Overview fleet={fleet} />
     case 'apps':
-      return <AppsView fleet={fleet} />
+      return <Home fleet={fleet} rollouts={rollouts} />
     case 'app':
-      return <App key={`${route.group}/${route.name}`} fleet={fleet} group={route.group} name={route.name} />
+      return (
+        <App
+          key={`${route.group}/${route.name}`}
+          fleet={fleet}
+          rollouts={rollouts}
+          group={route.group}
+          name={route.name}
+        />
+      )
     case 'members':
       return <MembersView fleet={fleet} filter={route.filter} />
     case 'member':
@@ -161,11 +173,13 @@ function View({ route, listed, info }: { route: PageRoute; listed: Fleet; info: 
 function useRoute(): PageRoute {
   const [route, setRoute] = useState(() => parseRoute(location.hash))
   useEffect(() => {
-    const onChange = (): void => setRoute(parseRoute(location.hash))
+    // Pasting the link into an open tab changes only the fragment.
+    const onChange = (): void => (takeToken() ? location.reload() : setRoute(parseRoute(location.hash)))
     addEventListener('hashchange', onChange)
     return () => removeEventListener('hashchange', onChange)
   }, [])
   return route
 }
 
+takeToken()
 render(<Page />, document.getElementById('page')!)

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact'
 import type { RolloutPhase } from '../../../../protocol/index.ts'
 import { CONDITION_WORDS, CONDITIONS, type Condition } from './fleet.ts'
-import { numberOf } from './format.ts'
+import { isWebUrl, numberOf } from './format.ts'
 import { HEALTH_STYLES, type LayerHealth, type Part } from './health.ts'
 import type { RequestState } from './live.ts'
 import { membersLink } from './route.ts'
@@ -148,6 +148,16 @@ export function Progress({ part, label }: { part: number; label: string }) {
     >
       <span style={{ width: `${value}%` }} />
     </div>
+  )
+}
+
+/** An app's URL, which is a link only if it is a web address. */
+export function Url({ url }: { url: string }) {
+  if (!isWebUrl(url)) return <span class="payload">{url}</span>
+  return (
+    <a class="payload" href={url} target="_blank" rel="noreferrer">
+      {url}
+    </a>
   )
 }
 

@@ -35,11 +35,12 @@ export function parseRoute(hash: string): PageRoute {
       return name === '' ? { view } : { view: 'image', name }
     case 'audit':
       return { view, node: name }
+    case 'fleet':
     case 'divergence':
     case 'events':
       return { view }
     default:
-      return { view: 'fleet' }
+      return { view: 'apps' }
   }
 }
 

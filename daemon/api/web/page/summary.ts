@@ -1,5 +1,4 @@
 import type { MemberView, RolloutList, RolloutStatusView } from '../../../../protocol/index.ts'
-import { runningName } from '../../../../protocol/rollouts/system.ts'
 import { CONDITIONS, type Condition, compare, conditionOf, type Fleet } from './fleet.ts'
 
 export type Counts = Readonly<Record<Condition, number>>
@@ -62,36 +61,6 @@ export function mapOf(fleet: Fleet): FleetMap {
 }
 
 const rank = (member: MemberView): number => CONDITIONS.indexOf(conditionOf(member))
-
-export interface LayerImages {
-  readonly layer: string
-  /** How many members have the layer. */
-  readonly members: number
-  /** The images in use, most common first. `digest` is null for members that have no image yet. */
-  readonly images: readonly { readonly digest: string | null; readonly version: string; readonly count: number }[]
-}
-
-/** The images that each layer runs across the members that have not left. */
-export function divergenceOf(fleet: Fleet): LayerImages[] {
-  const layers = new Map<string, Map<string, { digest: string | null; version: string; count: number }>>()
-  for (const member of fleet.members.values()) {
-    if (member.status === 'left') continue
-    for (const status of member.layers) {
-      const { layer, digest } = status
-      const images = layers.get(layer) ?? new Map()
-      layers.set(layer, images)
-      const image = images.get(digest ?? '') ?? { digest, version: runningName(status), count: 0 }
-      image.count += 1
-      images.set(digest ?? '', image)
-    }
-  }
-  return [...layers]
-    .map(([layer, found]) => {
-      const images = [...found.values()].sort((a, b) => b.count - a.count || compare(a.version, b.version))
-      return { layer, members: images.reduce((sum, { count }) => sum + count, 0), images }
-    })
-    .sort((a, b) => compare(a.layer, b.layer))
-}
 
 /** Counts the image downloads on `members`, and averages their progress. Returns undefined if there are none. */
 export function fetchingOf(members: readonly MemberView[]): { count: number; mean: number } | undefined {

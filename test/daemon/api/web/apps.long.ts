@@ -55,7 +55,7 @@ describeInBrowser('web UI with a deployed app', () => {
     await page.goto(`${url}#/apps/web/shop`)
     for (const host of ['n0', 'n1']) await page.getByText(`${host} <b>serving</b>`).waitFor()
     await page.getByText(/n\d preDeploy migrated/).waitFor()
-    await page.getByRole('img', { name: 'shop in web: 2 healthy' }).waitFor()
+    await page.getByText('2 of 2 healthy').waitFor()
     await expectUsable()
   }, 60_000)
 
@@ -75,10 +75,9 @@ describeInBrowser('web UI with a deployed app', () => {
   test('shows the placement rule and the host of an app that is restricted to one host', async () => {
     const placement = { replicas: 1, hosts: ['n1'] }
     expect(await daemons[0]!.ctl(...deployOf(box, 'worker', 'v1', { placement }))).toMatchObject({ code: 0 })
-    await page.goto(`${url}#/apps`)
-    const card = page.locator('.card', { hasText: 'worker in web' })
-    await card.getByText('1 replica among n1').waitFor()
-    await expect.poll(() => card.locator('.hosts li').allTextContents(), POLL).toEqual([expect.stringContaining('n1')])
+    await page.goto(`${url}#/apps/web/worker`)
+    const instances = page.locator('section', { hasText: '1 replica among n1' })
+    await expect.poll(() => instances.getByRole('rowheader').allTextContents(), POLL).toEqual(['n1'])
     await expectUsable()
   }, 90_000)
 
@@ -92,19 +91,18 @@ describeInBrowser('web UI with a deployed app', () => {
     await expect.poll(async () => (await daemons[0]!.json('status', 'db')).apps[0].placement.failover, POLL).toBeNull()
     await tags('--delete', 'role')
     await page.goto(`${url}#/apps`)
-    const problems = page.locator('.card', { hasText: 'db in web' }).locator('.problem')
+    const problems = page.locator('.troubles li', { hasText: /db in web (runs|is) / })
     await expect
       .poll(() => problems.allTextContents(), POLL)
-      .toEqual([' · runs nowhere', 'db waits for the host with its data: n0 (outside the placement)'])
+      .toEqual([expect.stringContaining('db waits for the host with its data: n0 (outside the placement)')])
     await expectUsable()
   }, 120_000)
 
   test('shows a crash-looping program as failing, with the reason', async () => {
     writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
     await page.goto(url)
-    await page.getByRole('img', { name: /^shop:\w+: 1 healthy, 1 failing$/ }).waitFor()
-    await page.goto(`${url}#/apps`)
-    await page.locator('.hosts li', { hasText: /n1 failing.*exit 1/ }).waitFor()
+    await page.getByRole('row', { name: /^shop 1 of 2 healthy/ }).waitFor()
+    await page.locator('.troubles li', { hasText: /shop.*n1.*exit 1/ }).waitFor()
     await expectUsable()
   }, 60_000)
 })

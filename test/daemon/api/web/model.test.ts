@@ -10,7 +10,7 @@ import {
 } from '../../../../daemon/api/web/page/fleet.ts'
 import { addressOf, ageOf, bytesOf, numberOf, payloadOf } from '../../../../daemon/api/web/page/format.ts'
 import { appLink, membersLink, parseRoute } from '../../../../daemon/api/web/page/route.ts'
-import { countsOf, divergenceOf, fetchingOf, mapOf } from '../../../../daemon/api/web/page/summary.ts'
+import { countsOf, mapOf } from '../../../../daemon/api/web/page/summary.ts'
 import type { MembersChange, NodeId } from '../../../../protocol/index.ts'
 import { member } from '../http/fake/index.ts'
 import { simulatedFleet } from './support.ts'
@@ -103,30 +103,7 @@ test('the zone map counts each member once and lists the least healthy zones fir
   expect(troubled[0]).toBeGreaterThan(0)
 })
 
-test("counts each layer's images, most common first, excluding members that left", () => {
-  const app = (version: string, digest: string | null) => ({
-    layers: [{ layer: 'app', digest: digest as never, version, state: 'running' as const, progress: 1 }],
-  })
-  const fleet = fleetOf([
-    member('a', app('v1', '1')),
-    member('b', app('v2', '2')),
-    member('c', app('v2', '2')),
-    member('d', { ...app('v3', '3'), status: 'left' }),
-  ])
-  expect(divergenceOf(fleet)).toEqual([
-    {
-      layer: 'app',
-      members: 3,
-      images: [
-        { digest: '2', version: 'v2', count: 2 },
-        { digest: '1', version: 'v1', count: 1 },
-      ],
-    },
-  ])
-  expect(fetchingOf([...fleet.members.values()])).toBeUndefined()
-})
-
-test('parses generated links back into routes, and shows the overview for an unknown route', () => {
+test('parses generated links back into routes, and shows the apps for an unknown route', () => {
   const filter = { text: 'a b&c', condition: 'failed', zone: 'z/1', group: '' }
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
   expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: NO_FILTER })
@@ -134,7 +111,7 @@ test('parses generated links back into routes, and shows the overview for an unk
   expect(parseRoute('#/rollouts/web')).toEqual({ view: 'rollout', name: 'web' })
   expect(parseRoute(appLink('web', 'shop'))).toEqual({ view: 'app', group: 'web', name: 'shop' })
   expect(parseRoute('#/apps/web')).toEqual({ view: 'apps' })
-  expect(parseRoute('#/nothing')).toEqual({ view: 'fleet' })
+  expect(parseRoute('#/nothing')).toEqual({ view: 'apps' })
 })
 
 test('formats ages, sizes, numbers, addresses and payloads for display', () => {

@@ -8,7 +8,7 @@ import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser
 
 const PARTS = [
   '',
-  '#/apps',
+  '#/fleet',
   '#/apps/web/app',
   '#/members',
   '#/members/MEMBER',

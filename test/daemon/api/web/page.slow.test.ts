@@ -13,7 +13,7 @@ import {
 } from '../../../../protocol/index.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { HOSTILE_LINE_SHOWN } from './simulated-apps.ts'
-import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
+import { DESK, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
 describeInBrowser('web UI in a browser', () => {
   let browser: Browser
@@ -43,8 +43,8 @@ describeInBrowser('web UI in a browser', () => {
     expect(wrong.splice(0)).toEqual([])
   }
 
-  test('the overview shows member counts, the zone map, running images and problems', () =>
-    visit('', async page => {
+  test('the fleet view shows member counts, the zone map and problems', () =>
+    visit('#/fleet', async page => {
       expect(await page.locator('h1').textContent()).toMatch(/150 members/)
       expect(await page.locator('.tally').textContent()).toMatch(/\d+ failed.*\d+ failing checks.*\d+ suspect/s)
       expect(await page.locator('.map tbody tr').count()).toBe(8)
@@ -52,30 +52,7 @@ describeInBrowser('web UI in a browser', () => {
       const counted = cells.map(label => Number(/: (\d+) members/.exec(label)![1]))
       expect(counted.reduce((sum, count) => sum + count)).toBe(150)
       expect(await page.locator('.attention').textContent()).toContain('connection refused')
-      expect(await page.locator('.layer').textContent()).toContain('shop:v2')
     }))
-
-  test('the bars under "What runs" line up across apps, on a desktop and on a phone', async () => {
-    const { members } = served.fake
-    onTestFinished(async () => {
-      served.fake.members = members
-      await page.setViewportSize(DESK)
-    })
-    const layers = ['db:16', 'search-indexer:2.14.0-9f3c1'].map(version => ({
-      ...members[0]!.layers[0]!,
-      layer: version.split(':')[0]!,
-      version,
-    }))
-    served.fake.members = members.with(0, { ...members[0]!, layers })
-    await visit('', async page => {
-      await page.getByText('db:16').waitFor()
-      for (const size of [DESK, PHONE.viewport]) {
-        await page.setViewportSize(size)
-        const boxes = await Promise.all((await page.locator('.layer .bar').all()).map(bar => bar.boundingBox()))
-        expect([...new Set(boxes.map(box => `${box!.x}+${box!.width}`))]).toHaveLength(1)
-      }
-    })
-  })
 
   test('suggests a fleetctl command when the viewer is not allowed to see logs or events', async () => {
     await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
@@ -155,26 +132,38 @@ describeInBrowser('web UI in a browser', () => {
       await page.getByRole('heading', { name: 'Ledger' }).waitFor()
     }))
 
-  test('the app list shows each unhealthy host with the reason', () =>
-    visit('#/apps', async page => {
-      const card = page.locator('.card', { hasText: 'app in edge' })
-      expect(await card.locator('.hosts li').first().textContent()).toMatch(/edge-22 failing.*connection refused/)
-      expect(await card.getByRole('img').getAttribute('aria-label')).toMatch(/healthy, .*3 failing/)
+  test('the home view leads with what is wrong, keeps groups apart, and links only to web addresses', () =>
+    visit('', async page => {
+      const first = page.locator('.troubles li').first()
+      expect(await first.textContent()).toMatch(/app in edge fails on 3 of \d+ hosts.*edge-22: .*connection refused/)
+      expect(await page.locator('h2').allTextContents()).toEqual(['Group edge', 'Group store', 'Group web'])
+      const links = await page.locator('.apps td a').evaluateAll(all => all.map(each => each.getAttribute('href')))
+      expect(links).toEqual(Array(3).fill('https://app.example.com'))
+      expect(await page.getByText('javascript:alert(1)').count()).toBe(3)
     }))
 
-  test("shows an app's logs as plain text, from all hosts or from one", () =>
+  test("the daemon's own page has no buttons for an app", () =>
+    visit('#/apps/web/app', async page => {
+      await page.getByText('This page is read-only').waitFor()
+      expect(await page.locator('main button').count()).toBe(0)
+    }))
+
+  test("shows an app's logs as plain text, from all hosts or from one, and searches them", () =>
     visit('#/apps/web/app', async page => {
       const output = page.getByRole('region', { name: 'Output of app' })
       await output.getByText('web-21 did not answer').waitFor()
       expect(await output.textContent()).toContain(`web-0 ${HOSTILE_LINE_SHOWN}`)
       expect(await output.locator('img').count()).toBe(0)
-      await page.getByLabel('Host').selectOption({ label: 'web-9' })
+      await page.getByRole('combobox', { name: 'Host' }).selectOption({ label: 'web-9' })
       await output.getByText('web-9 listening').waitFor()
       expect(await output.textContent()).not.toContain('web-0')
+      await page.getByLabel('Find').fill('get /ORDERS')
+      await page.getByText('Found in 1 of the newest 4 lines').waitFor()
+      expect(await output.locator('div').allTextContents()).toEqual([expect.stringContaining('GET /orders 200')])
     }))
 
-  test.each(['', '#/divergence'])('the view at "%s" does not show a failing image as green', hash =>
-    visit(hash, async page => {
+  test('the divergence view does not show a failing image as green', () =>
+    visit('#/divergence', async page => {
       const members = served.fake.members
       served.fake.members = members.map(each => ({
         ...each,
@@ -186,8 +175,7 @@ describeInBrowser('web UI in a browser', () => {
       await page.getByRole('img', { name: /^shop:v2: \d\d+ failing/ }).waitFor()
       expect(await bar.locator('.ok').count()).toBe(0)
       served.fake.members = members
-    }),
-  )
+    }))
 
   test('updates the member list without a page reload', () =>
     visit('#/members', async page => {
@@ -278,7 +266,7 @@ describeInBrowser('web UI in a browser', () => {
       await page.getByRole('cell', { name: '3 bytes' }).waitFor()
     }))
 
-  test.each(['', '#/apps', '#/apps/web/app', '#/members', '#/rollouts/web'])(
+  test.each(['', '#/fleet', '#/apps/web/app', '#/members', '#/rollouts/web'])(
     'the view at "%s" has no serious axe violations and fits a phone screen',
     hash =>
       visit(hash, async page => {

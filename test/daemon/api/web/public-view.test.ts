@@ -46,6 +46,8 @@ test('exposes only allowlisted free-text fields', () => {
     return pathsOfText(filter(name as RouteName)(sample), '')
   })
   expect([...new Set(shown.filter(path => !NAMES.test(path) && !BLOCKERS.test(path)))].sort()).toEqual([
+    '.alerts.remedy',
+    '.alerts.summary',
     '.apps.data.problem',
     '.apps.domains.url',
     '.apps.hosts.standing.remedy',

@@ -105,6 +105,30 @@ export function showFleet({ fake }: Served, count: number): void {
   }))
 }
 
+/** Gives the fake daemon five hosts in two groups that run a few apps. One replica of shop-web fails. */
+export function showShop({ fake }: Served): void {
+  const host = (name: string, group: string, zone: string, releases: string[]) =>
+    member(name, {
+      group,
+      zone,
+      layers: releases.map(version => ({ ...layer(NEW, version), layer: version.split(':')[0]!, health: 'passing' })),
+    })
+  const failing = host('web2', 'production', 'fra-2', ['shop-web:v41', 'shop-worker:v41', 'ingress:2.10'])
+  fake.members = [
+    { ...host('web1', 'production', 'fra-1', ['shop-web:v41', 'docs:2026.3', 'ingress:2.10']), id: fake.id },
+    {
+      ...failing,
+      health: 'failing',
+      reason: 'check http: 503 from /healthz, 3 times',
+      layers: failing.layers.with(0, { ...failing.layers[0]!, health: 'failing' }),
+    },
+    host('web3', 'production', 'ams-1', ['shop-web:v41', 'shop-db:17', 'ingress:2.10']),
+    host('test1', 'staging', 'fra-1', ['mailpit:1.27', 'shop-db:18']),
+    host('test2', 'staging', 'fra-2', ['shop-worker:v42']),
+  ]
+  fake.push({ phase: 'done', permits: [] })
+}
+
 const HOUR = 3_600_000
 
 /**

@@ -7,7 +7,7 @@ import pino from 'pino'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundlePage } from '../../../../build.mjs'
 import { serveWeb } from '../../../../daemon/api/web/index.ts'
-import { READABLE, SUBMITTABLE } from '../../../../daemon/api/web/site.ts'
+import { PAGE_ROUTES } from '../../../../protocol/api/page.ts'
 import { ROUTES } from '../../../../protocol/api/routes.ts'
 import { type Served, servePage } from './support.ts'
 
@@ -62,12 +62,10 @@ test('the page bundle is under 150 KB gzipped', async () => {
 test('exposes only API routes that read data or accept signed documents, however the path is encoded', async () => {
   for (const name of Object.keys(ROUTES)) {
     const [method, path] = name.split(' ') as [string, string]
-    if (READABLE.some(each => each === name)) {
-      expect(method, name).toBe('GET')
-      continue
-    }
+    const isForwarded = PAGE_ROUTES.some(each => each === name)
+    if (isForwarded && method === 'GET') continue
     const { status } = await ask(path.replaceAll(/:\w+/g, 'x'), { method })
-    if (SUBMITTABLE.some(each => each === name)) {
+    if (isForwarded) {
       expect(status, `${name} without a document`).toBe(400)
       const from = { method, headers: { origin: 'http://elsewhere.example' } }
       expect((await ask(path, from)).status, `${name} from another page`).toBe(403)

@@ -14,7 +14,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
   const [text, setText] = useState('')
   const [checked, setChecked] = useState(false)
   const of = `node=${encodeURIComponent(node)}`
-  const answer = useAnswer<AuditList>(`v1/audit?limit=${ENTRIES}&${of}`, 5_000, GROWN)
+  const answer = useAnswer<AuditList>(`v1/audit?limit=${ENTRIES}&${of}`, 5_000, { grown: GROWN })
   const name = fleet.members.get(node)?.name ?? node
   return (
     <>

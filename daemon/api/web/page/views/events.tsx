@@ -11,6 +11,7 @@ const KEPT = 200
 /** Lists the user events that this node has delivered, newest first. */
 export function Events() {
   const [events, setEvents] = useState<readonly EventView[]>([])
+  const [problem, setProblem] = useState<string>()
   const now = useNow()
   useEffect(() => {
     let kept: EventView[] = []
@@ -20,14 +21,14 @@ export function Events() {
       setEvents(kept)
     }
     const stop = follow<EventView>('v1/events?follow=true', {
-      open: () => undefined,
+      open: () => setProblem(undefined),
       update(event) {
         // Skip duplicates, because a reconnected stream replays earlier events.
         if ((kept[0]?.cursor ?? -1) >= event.cursor) return
         kept = [event, ...kept].slice(0, KEPT)
         frame ||= requestAnimationFrame(show)
       },
-      lost: () => undefined,
+      lost: setProblem,
     })
     return () => {
       cancelAnimationFrame(frame)
@@ -37,10 +38,13 @@ export function Events() {
   return (
     <>
       <h1>Events</h1>
+      {problem !== undefined && <p class="problem">{problem}</p>}
       {events.length === 0 ? (
-        <p class="quiet">
-          None yet. <code>fleetctl event NAME</code> fires one.
-        </p>
+        problem === undefined && (
+          <p class="quiet">
+            None yet. <code>fleetctl event NAME</code> fires one.
+          </p>
+        )
       ) : (
         <Table columns={['Event', 'Payload', 'From', { name: 'Ago', class: 'number' }]}>
           {events.map(({ cursor, name, payload, author, authorName, at }) => (

@@ -8,7 +8,7 @@ type State =
   | { readonly at: 'read'; readonly document: SignedDocument }
   | { readonly at: 'refused'; readonly document: SignedDocument; readonly reason: string }
 
-/** Submits a document that an operator signed elsewhere. This is the page's only write operation. */
+/** Submits a document that an operator signed elsewhere. */
 export function HandIn() {
   const [state, setState] = useState<State>({ at: 'nothing' })
   const choose = async (file: File | undefined): Promise<void> => {
@@ -18,14 +18,14 @@ export function HandIn() {
   }
   const submit = async (document: SignedDocument): Promise<void> => {
     setState({ at: 'sending' })
-    const reason = await send(document.path, { statement: document.statement })
-    setState(reason === undefined ? { at: 'taken' } : { at: 'refused', document, reason })
+    const reply = await send(document.path, { statement: document.statement })
+    setState(reply.state === 'answered' ? { at: 'taken' } : { at: 'refused', document, reason: reply.reason })
   }
   return (
     <Section title="Submit a signed document">
       <p class="quiet">
-        This page has no key. Submit a file that an operator saved with <code>--sign FILE</code> of{' '}
-        <code>fleetctl rollout start</code>, <code>undo</code>, <code>pause</code> or a similar command.
+        Submit a file that an operator saved with <code>--sign FILE</code> of <code>fleetctl rollout start</code>,{' '}
+        <code>undo</code>, <code>pause</code> or a similar command.
       </p>
       <label class="file">
         Signed document

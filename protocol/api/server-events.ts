@@ -1,4 +1,4 @@
-import { FleetError } from '../../protocol/errors.ts'
+import { FleetError } from '../errors.ts'
 
 export interface ServerEvent {
   readonly event: string

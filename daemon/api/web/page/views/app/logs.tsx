@@ -1,11 +1,11 @@
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { AppHost, LogUpdate } from '../../../../../protocol/index.ts'
-import { printable, stampOf } from '../format.ts'
-import { follow } from '../live.ts'
-import { Choice } from '../parts.tsx'
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { AppHost, LogUpdate } from '../../../../../../protocol/index.ts'
+import { numberOf, plural, printable, stampOf } from '../../format.ts'
+import { follow } from '../../live.ts'
+import { Choice, SearchField } from '../../parts.tsx'
 
-const KEPT_LINES = 1_000
-const TAIL_LINES = { most: 100, least: 5 }
+/** How many of the newest lines are shown, and how many a search looks through. */
+const LINES = { shown: 1_000, searched: 20_000, leastOfHost: 5 }
 /** The log view auto-scrolls while it is within this many pixels of the bottom. */
 const FOLLOWING_PX = 24
 
@@ -19,26 +19,36 @@ interface Row {
 /** Streams an app's logs, like `fleetctl logs --follow`. */
 export function Logs({ group, app, hosts }: { group: string; app: string; hosts: readonly AppHost[] }) {
   const [node, setNode] = useState('')
-  // Compute the number of lines to request per host only once, because a change would reopen the stream.
-  const [tailOfEach] = useState(() =>
-    Math.max(TAIL_LINES.least, Math.min(TAIL_LINES.most, Math.floor(KEPT_LINES / hosts.length))),
-  )
-  const query = new URLSearchParams(node === '' ? { tail: `${tailOfEach}` } : { tail: `${KEPT_LINES}`, node })
-  const { rows, problem } = useLogs(
-    `v1/logs/${encodeURIComponent(group)}/${encodeURIComponent(app)}?follow=true&${query}`,
+  const [text, setText] = useState('')
+  // Count the hosts only once, because a change would reopen the stream.
+  const [hostCount] = useState(Math.max(1, hosts.length))
+  const wanted = text.trim().toLowerCase()
+  const kept = wanted === '' ? LINES.shown : LINES.searched
+  const tail = node === '' ? Math.max(LINES.leastOfHost, Math.floor(kept / hostCount)) : kept
+  const query = new URLSearchParams({ follow: 'true', tail: `${tail}`, ...(node !== '' && { node }) })
+  const { rows, problem } = useLogs(`v1/logs/${encodeURIComponent(group)}/${encodeURIComponent(app)}?${query}`, kept)
+  const matching = useMemo(
+    () => rows.filter(({ source, text }) => `${source?.writer ?? ''} ${text}`.toLowerCase().includes(wanted)),
+    [rows, wanted],
   )
   return (
     <>
       <div class="filter">
+        <SearchField placeholder="text in a line, or a job's name" value={text} onInput={setText} />
         <Choice label="Host" value={node} options={hosts.map(host => [host.node, host.name])} onChange={setNode} />
       </div>
       {problem !== '' && <p class="problem">{problem}</p>}
-      <Output rows={rows} label={`Output of ${app}`} />
+      {wanted !== '' && (
+        <p class="quiet">
+          Found in {numberOf(matching.length)} of the newest {plural(rows.length, 'line')}.
+        </p>
+      )}
+      <Output rows={matching} wanted={wanted} label={`Output of ${app}`} />
     </>
   )
 }
 
-function useLogs(path: string): { rows: readonly Row[]; problem: string } {
+function useLogs(path: string, kept: number): { rows: readonly Row[]; problem: string } {
   const [rows, setRows] = useState<readonly Row[]>([])
   const [problem, setProblem] = useState('')
   useEffect(() => {
@@ -58,16 +68,15 @@ function useLogs(path: string): { rows: readonly Row[]; problem: string } {
         setRows([])
         setProblem('')
       },
-      update: update => setRows(shown => [...shown, ...rowsOf(update)].slice(-KEPT_LINES)),
-      lost: () => setProblem('The logs cannot be read at the moment; trying again.'),
-      problem: setProblem,
+      update: update => setRows(shown => [...shown, ...rowsOf(update)].slice(-kept)),
+      lost: problem => setProblem(problem ?? 'The logs cannot be read at the moment; trying again.'),
     })
   }, [path])
   return { rows, problem }
 }
 
 /** Renders log lines, and scrolls to the newest unless the user has scrolled up. */
-function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
+function Output({ rows, wanted, label }: { rows: readonly Row[]; wanted: string; label: string }) {
   const box = useRef<HTMLElement>(null)
   const isFollowing = useRef(true)
   useLayoutEffect(() => {
@@ -79,8 +88,8 @@ function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: a scrolling region must be focusable
     <section class="output logs" ref={box} tabIndex={0} aria-label={label} onScroll={onScroll}>
-      {rows.length === 0 && <div class="quiet">No output yet.</div>}
-      {rows.map(({ key, source, text }) => (
+      {rows.length === 0 && <div class="quiet">{wanted === '' ? 'No output yet.' : 'No line matches.'}</div>}
+      {rows.slice(-LINES.shown).map(({ key, source, text }) => (
         <div key={key} class={source === undefined ? 'notice' : undefined}>
           {source !== undefined && (
             <span class="quiet">
@@ -88,9 +97,21 @@ function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
               {source.writer}{' '}
             </span>
           )}
-          {text}
+          <Marked text={text} wanted={wanted} />
         </div>
       ))}
     </section>
+  )
+}
+
+function Marked({ text, wanted }: { text: string; wanted: string }) {
+  const at = wanted === '' ? -1 : text.toLowerCase().indexOf(wanted)
+  if (at === -1) return <>{text}</>
+  return (
+    <>
+      {text.slice(0, at)}
+      <mark>{text.slice(at, at + wanted.length)}</mark>
+      {text.slice(at + wanted.length)}
+    </>
   )
 }
