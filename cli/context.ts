@@ -54,7 +54,7 @@ export interface Context {
 }
 
 /** The default time limit for one request. Streams have none. */
-const REQUEST_TIMEOUT_MS = 10_000
+export const REQUEST_TIMEOUT_MS = 10_000
 /** The maximum delay that setTimeout supports. A longer timer would fire immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 

@@ -33,6 +33,11 @@ export function loadKey(context: Context): Promise<KeyPair> {
   return key
 }
 
+/** Lets `borrower` sign with the key of `owner`, so that a long-running command asks for the passphrase only once. */
+export function lendKey(owner: Context, borrower: Context): void {
+  loaded.set(borrower, loadKey(owner))
+}
+
 async function unlockKey(context: Context): Promise<KeyPair> {
   const content = await readKey(context)
   return withFileName(context.keyFile, async () => {
