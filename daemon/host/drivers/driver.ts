@@ -11,9 +11,9 @@ import {
 } from '../../../protocol/index.ts'
 import type { Donor, SwitchReport, Taint } from '../../../rollout/index.ts'
 import type { DataControl } from './data/control.ts'
+import type { MeteredApp } from './metered.ts'
 import type { PrivateInstance } from './private-network.ts'
 import type { ProgramState } from './program-state.ts'
-import type { MeteredApp } from './supervised/metering.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */

@@ -40,6 +40,7 @@ export { FreePorts } from './free-ports.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { stopLostPrograms } from './lost-programs.ts'
+export type { MeteredApp, MeteredRun } from './metered.ts'
 export {
   APP_SUBNET_SIZE,
   assertForwardsAreFree,
@@ -60,7 +61,6 @@ export { markedRunOf } from './process/run-markers.ts'
 export type { Isolation, PortLimits, ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
-export type { MeteredApp, MeteredRun } from './supervised/metering.ts'
 export type { TaskStreams } from './tasks/task.ts'
 export { type JobTask, jobLogOf, type Task, type Tasks, type Terminal } from './tasks/tasks.ts'
 export { configuredWorkload, expandRun, releaseWorkload, type Workload } from './workload.ts'

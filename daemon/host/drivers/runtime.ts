@@ -5,6 +5,7 @@ import type { CheckShell } from './checks/health.ts'
 import type { DataOwners } from './data/data-owners.ts'
 import type { Pausable } from './data/pause.ts'
 import type { FreePorts } from './free-ports.ts'
+import type { Whereabouts } from './metered.ts'
 import type { Attached, NetworkAccess } from './private-network.ts'
 import type { Colour } from './process/colours.ts'
 import type { OwnUsers } from './process/own-users.ts'
@@ -123,14 +124,6 @@ export interface OneOff {
   exitCause(): Promise<'out-of-memory' | undefined>
   /** Stops and deletes everything that the command left behind, even after a daemon restart. */
   remove(): Promise<void>
-}
-
-/** Where the kernel keeps account of a running program. */
-export interface Whereabouts {
-  /** The process that the others descend from. */
-  readonly pid: number
-  /** The name of its own cgroup, should it have one. */
-  readonly cgroup: string
 }
 
 /** Runs a slot's content as a process, either directly or through a container engine. Every step is safe to repeat. */

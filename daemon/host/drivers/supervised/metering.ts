@@ -1,32 +1,9 @@
-import type { settings } from '../../../../protocol/index.ts'
+import type { MeteredApp, MeteredRun } from '../metered.ts'
 import { colouredName } from '../process/colours.ts'
-import type { ProcessInfo } from '../process/process-table.ts'
-import type { Runtime, Whereabouts } from '../runtime.ts'
+import type { Runtime } from '../runtime.ts'
 import type { Workload } from '../workload.ts'
 import type { Instance, LayerParts } from './instance.ts'
 import type { Instances } from './instances.ts'
-
-/** One run of an instance. */
-export interface MeteredRun {
-  /** Changes with each start. */
-  readonly id: string
-  /** The process that fleetd started. For a container, that is the engine's client. */
-  readonly pid: number
-  /** May have to ask the container engine. */
-  locate(): Promise<Whereabouts | undefined>
-  /** Searches the whole host for a program's processes, also those that have detached. None can leave a container. */
-  scan(): Promise<readonly ProcessInfo[]>
-}
-
-export interface MeteredApp {
-  readonly stack: string | undefined
-  readonly limits: settings.Resources | undefined
-  /** FLEET_DATA, and then the volumes outside it that the app may write to. */
-  readonly dataPaths: readonly string[]
-  /** How often fleetd has restarted the program after a failure, since the daemon started. */
-  readonly restarts: number
-  readonly runs: readonly MeteredRun[]
-}
 
 /** A volume that is invalid on this host keeps its own app from starting, but must not end the measuring of the others. */
 function volumesOf(runtime: Runtime, workload: Workload): string[] {

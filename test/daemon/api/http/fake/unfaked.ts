@@ -1,3 +1,4 @@
+import { ALERT_ROUTES } from '../../../../../protocol/api/alerts.ts'
 import { INVITE_ROUTES } from '../../../../../protocol/api/invites.ts'
 import { JOB_ROUTES } from '../../../../../protocol/api/jobs.ts'
 import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
@@ -7,6 +8,7 @@ import { APP_ROUTES, DATA_ROUTES, LOG_ROUTES, UPLOAD_ROUTES, USAGE_ROUTES } from
 
 /** Routes that the fake does not implement, because they are tested against real daemons. They return `not-found`. */
 export const UNFAKED_ROUTES = {
+  ...ALERT_ROUTES,
   ...APP_ROUTES,
   ...DATA_ROUTES,
   ...DNS_ROUTES,
