@@ -9,25 +9,27 @@ export interface RunReading {
   readonly memoryBytes: number
 }
 
-const startOf = (pid: number): number => Number(processInfo(pid)?.startTime)
+const DAEMON_START = Number(processInfo(process.pid)?.startTime)
+
+/** What such a process has used before its first reading is left out, or it would look like a burst. */
+const predatesDaemon = (info: ProcessInfo | undefined): boolean => Number(info?.startTime) < DAEMON_START
 
 /** Measures one run of a program or container: by its cgroup if it has one of its own, and else by its processes. */
 export class RunMeter {
   private located: readonly ProcessInfo[] = []
   private family: ReadonlyMap<number, ProcessInfo> = new Map()
   private cgroup: CgroupAccounts | undefined
-  private cgroupSeconds = 0
-  /** What an adopted run has used before the daemon started is left out, or it would look like a burst. */
-  private skipsReading: boolean
+  private cgroupSeconds: number | undefined
+  private readonly isAdopted: boolean
   isLocated = false
 
   constructor(private readonly run: MeteredRun) {
-    this.skipsReading = startOf(run.pid) < startOf(process.pid)
+    this.isAdopted = predatesDaemon(processInfo(run.pid))
   }
 
   /** A run that has had its time from a cgroup must not be counted again when that is deleted. */
   private get hasCgroup(): boolean {
-    return this.cgroupSeconds > 0
+    return this.cgroupSeconds !== undefined
   }
 
   has(pid: number): boolean {
@@ -50,13 +52,14 @@ export class RunMeter {
   async read(processes: ProcessList): Promise<RunReading> {
     if (!this.isLocated) return { cpuSeconds: 0, memoryBytes: 0 }
     const [total, memory] = [this.cgroup?.cpuSeconds(), this.cgroup?.memoryBytes()]
-    const before = this.family
-    const hasCgroup = total !== undefined || this.hasCgroup
-    if (!hasCgroup || memory === undefined) this.family = await processes.family([...this.located, ...before.values()])
-    const used = hasCgroup ? Math.max(0, (total ?? 0) - this.cgroupSeconds) : cpuSecondsBetween(before, this.family)
+    const [before, earlier] = [this.family, this.cgroupSeconds ?? (this.isAdopted ? total : 0)]
     this.cgroupSeconds = total ?? this.cgroupSeconds
-    const cpuSeconds = this.skipsReading ? 0 : used
-    this.skipsReading = false
-    return { cpuSeconds, memoryBytes: memory ?? (await residentBytes(this.family.keys())) }
+    if (!this.hasCgroup || memory === undefined)
+      this.family = await processes.family([...this.located, ...before.values()])
+    const adopted = [...this.family].filter(([, info]) => predatesDaemon(info))
+    const cpuSeconds = this.hasCgroup
+      ? this.cgroupSeconds! - earlier!
+      : cpuSecondsBetween(new Map([...adopted, ...before]), this.family)
+    return { cpuSeconds: Math.max(0, cpuSeconds), memoryBytes: memory ?? (await residentBytes(this.family.keys())) }
   }
 }

@@ -163,6 +163,8 @@ export function testUsage(host: EngineHost): void {
     await expect.poll(usage, POLL).toMatchObject({ restarts: 1, instances: 1 })
     await expect.poll(async () => (await usage()).memoryBytes, POLL).toBeGreaterThan(24 * MIB)
     expect((await usage()).cpuSeconds).toBeGreaterThan(before.cpuSeconds + 0.8)
+    await host.restartDaemon()
+    await expect.poll(async () => (await usage()).memoryBytes, POLL).toBeGreaterThan(24 * MIB)
     expectExit(await host.daemon().ctl('undeploy', 'measured', '--purge'), 0)
   })
 }

@@ -201,10 +201,10 @@ describe.skipIf(lacks(...NEEDS))('what programs use', () => {
 
   test('a restarted daemon does not count again what an adopted program has used', async () => {
     const before = await shopOn(0)
-    order(0, BURN)
-    await expect.poll(async () => (await shopOn(0)).cpuSeconds, POLL).toBeGreaterThan(before.cpuSeconds + 0.3)
+    order(0, `${BURN}; setsid --fork perl -e '$a = "x"; $a x= 32 << 20; 1 until (times)[0] >= 0.33; sleep 3600'`)
+    await expect.poll(async () => (await shopOn(0)).cpuSeconds, POLL).toBeGreaterThan(before.cpuSeconds + 0.64)
     hosts[0] = await hosts[0]!.restart()
-    await expect.poll(() => shopOn(0), POLL).toMatchObject({ instances: 1 })
+    await expect.poll(async () => (await shopOn(0)).memoryBytes, POLL).toBeGreaterThan(32 * MIB)
     expect((await shopOn(0)).cpuSeconds).toBeLessThan(0.2)
     order(0, BURN)
     await expect.poll(async () => (await shopOn(0)).cpuSeconds, POLL).toBeGreaterThan(0.3)
