@@ -150,13 +150,12 @@ test.concurrent("a rollback stops a running job if the rollback resets that job'
   expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
 })
 
-test.concurrent('jobs run shows the output and result, outlives fleetctl, and overlaps no other run', async ({
-  expect,
-}) => {
+test('jobs run shows the output and result, outlives fleetctl, and overlaps no other run', async ({ expect }) => {
   const done = gate(box, 'backup')
   const backup = `${record('backups')}; echo begun >&2; until ${done.isOpen}; do sleep 0.1; done; printf ended; exit 3`
   // The app has the name of the verb.
-  expectExit(await release('run', 'v1', { jobs: { backup: { command: backup, schedule: '@yearly' } } }), 0)
+  const jobs = { backup: { command: backup, schedule: '@yearly' } }
+  expectExit(await release('run', 'v1', { jobs, placement: { hosts: ['n1', 'n2'] } }), 0)
   const fleetctl = [FLEETCTL, '--api', `unix:${hosts[0].socket}`, '--key', box.operatorKey]
   const first = spawn(process.execPath, [...fleetctl, 'jobs', 'run', 'run', 'backup', '--node', 'n1'])
   expect(`${await once(first.stdout, 'data')}`).toBe('begun\n')
@@ -186,9 +185,7 @@ test.concurrent('jobs run shows the output and result, outlives fleetctl, and ov
     expect(await hosts[0].ctl(...words)).toMatchObject({ code: 6, stderr: expect.stringContaining('run is stopped') })
 })
 
-test.concurrent('deploy warns of schedules that mislead, and shows the next times of new and changed jobs', async ({
-  expect,
-}) => {
+test('deploy warns of schedules that mislead, and shows the next times of new and changed jobs', async ({ expect }) => {
   const jobs = {
     london: { command: 'true', schedule: '0 3 * * *', timezone: 'BST' },
     six: { command: 'true', schedule: '0 3 * * * *' },

@@ -150,8 +150,8 @@ test.concurrent("a deployer's key runs commands in its own app only", async ({ e
 test.concurrent("exec has the running program's user, variables, directory, network and cgroup", async ({ expect }) => {
   const describe = `
     for pid in $$ $(cat "$FLEET_DATA/pid"); do
-      cd /proc/$pid; grep -E '^(Uid|Gid|Groups|NoNewPrivs|CapEff)' status; readlink cwd ns/net; cat cgroup
-      tr '\\0' '\\n' < environ | grep -Ev '^(FLEET_TASK|FLEET_RUN|PWD|SHLVL|_)=' | sort; echo ---
+      at=/proc/$pid; grep -E '^(Uid|Gid|Groups|NoNewPrivs|CapEff)' $at/status; readlink $at/cwd $at/ns/net; cat $at/cgroup
+      tr '\\0' '\\n' < $at/environ | grep -Ev '^(FLEET_TASK|FLEET_RUN|PWD|SHLVL|_)=' | sort; echo ---
     done; exit 9`
   const { code, stdout } = await relay.ctl('exec', 'shop', '--', 'sh', '-c', describe)
   const [own, program] = stdout.split('---\n')

@@ -44,7 +44,7 @@ interface Case extends Partial<Record<keyof Facts, unknown>> {
 /** Decides to deploy v2 over v1. Like the real gathering, it asks the hosts only if the decision needs them. */
 function decided({ hosts = SERVERS, healthcheck = 'present', bundle, stack, rolloutOptions = {}, ...changes }: Case) {
   const facts = {
-    file: { path: 'deploy.yaml', run: {} },
+    file: { path: 'deploy.yaml', run: {}, rollout: {} },
     group: 'web',
     release: releaseWith(),
     placement: null,
@@ -80,7 +80,7 @@ const MIGRATES = {
   release: releaseWith({ preDeploy: './migrate' }),
   rolloutOptions: { coordination: 'group' },
 } as const
-const DOMAINS = { file: { run: { domains: [{ name: 'nav.example.com' }] } }, neighbours: [] }
+const DOMAINS = { file: { run: { domains: [{ name: 'nav.example.com' }] }, rollout: {} }, neighbours: [] }
 const BEHIND_INGRESS = { ...DOMAINS, neighbours: [{ app: 'edge', isIngress: true, target: {} }] }
 const TAKEN = { namesakes: [{ digest: digestOf(V1), manifest: V1, hasOtherFiles: true, isOwn: true }] }
 
