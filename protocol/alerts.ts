@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { openEnum } from './codec/newer.ts'
 import { FleetError } from './errors.ts'
+import { jobName } from './settings/jobs.ts'
 import { label, nodeId, time } from './statements/fields.ts'
 
 /** The user event that announces alerts. Older daemons pass it on, but run no handler for a name with an underscore. */
@@ -46,7 +47,7 @@ export const alertSchema = z.object({
   severity: severity.catch('problem'),
   group: label,
   app: label.optional(),
-  job: label.optional(),
+  job: jobName.optional(),
   hosts: z.array(label).max(MAX_ALERT_HOSTS),
   summary: alertText,
   cause: alertText,

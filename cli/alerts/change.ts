@@ -72,7 +72,9 @@ export async function add(context: Context, given: string | undefined, options: 
         ...(signingSecret ? [`Verify its messages with this key, which is shown only now: ${signingSecret}`] : []),
       ].join('\n'),
   )
-  printWarnings(context, [...failures, ...warningsOf(name, url, senders, deliveries)])
+  const { alerts } = await context.client.call('GET /v1/alerts', { query: {} })
+  const earlier = alerts.length === 0 ? [] : ['it does not get the alerts that are open already; see "fleetctl alerts"']
+  printWarnings(context, [...failures, ...warningsOf(name, url, senders, deliveries), ...earlier])
   context.hint(`Try it with: fleetctl notify test ${name}`)
 }
 

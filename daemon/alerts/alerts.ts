@@ -4,13 +4,12 @@ import {
   ALERT_EVENT,
   type Alert,
   alertMessageSchema,
-  capabilitiesOf,
   millis,
   notifyName,
   RECEIPT_EVENT,
   receiptSchema,
 } from '../../protocol/index.ts'
-import { AlertTable, byUrgency, storedQueueSchema, tableEntriesSchema } from '../../rollout/index.ts'
+import { AlertTable, byUrgency, storedQueueSchema, tableEntriesSchema, takesPart } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import { everySeconds } from '../base/every.ts'
 import { createSerialQueue } from '../base/serial-queue.ts'
@@ -143,7 +142,7 @@ class FleetAlerts implements Alerts {
   /** Reads a neighbour's table, since a new or long-absent member has missed events. */
   private async sync(): Promise<void> {
     const { directory, now, log } = this.node
-    const peer = directory.alivePeers().find(id => capabilitiesOf(directory.find(id)).sendsAlerts)
+    const peer = directory.alivePeers().find(id => takesPart(directory.find(id)))
     this.syncAt = now() + (peer === undefined ? SYNC.retryMs : SYNC.everyMs)
     if (peer === undefined || (this.hasSynced && this.table.open().length === 0)) return
     try {
@@ -151,7 +150,7 @@ class FleetAlerts implements Alerts {
       const entries = await withDeadline(this.stopping.signal, SYNC.timeoutMs, ask)
       this.hasSynced = true
       if (entries.length === 0) return
-      this.table.merge(entries)
+      this.table.merge(entries.map(entry => ({ ...entry, at: millis(Math.min(entry.at, wallClock())) })))
       this.save()
     } catch (error) {
       this.syncAt = now() + SYNC.retryMs

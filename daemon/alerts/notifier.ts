@@ -14,7 +14,7 @@ import {
   notifyName,
   type Receipt,
 } from '../../protocol/index.ts'
-import { MAX_LOOK_GAP_MS, Outbox, receiptOf, type StoredQueue } from '../../rollout/index.ts'
+import { MAX_LOOK_GAP_MS, Outbox, receiptOf, type SenderView, type StoredQueue } from '../../rollout/index.ts'
 import { wallClock } from '../base/clock.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Secrets } from '../host/secrets/index.ts'
@@ -25,6 +25,8 @@ import { sendersOf, Targets } from './targets.ts'
 
 /** Any member may ask for a test message, so they are limited. */
 const TEST_RATE = { perSecond: 0.1, burst: 6 }
+
+const IDLE_LOOK_MS = 8_000
 
 const stateSchema = z.object({
   format: z.enum(NOTIFY_FORMATS),
@@ -54,6 +56,7 @@ export class Notifier {
   private readonly outboxes = new Map<string, Outbox>()
   private readonly sentAt = new Map<string, Millis>()
   private readonly tests = new Map<string, TokenBucket>()
+  private readonly idleUntil = new Map<string, number>()
   private lookedAt = Number.NEGATIVE_INFINITY
   private awakeSince = 0
 
@@ -113,12 +116,18 @@ export class Notifier {
       this.outboxes.delete(name)
       return this.init.onChange()
     }
-    const due = outbox.next(now, {
-      turn: sendersOf(this.node, target).findIndex(({ id }) => id === this.node.network.self),
-      isInMinority: this.init.mayBeCutOff(),
-      awakeSince: this.awakeSince,
-    })
+    const due = outbox.next(now, { ...this.viewOf(name, target, now), awakeSince: this.awakeSince })
     if (due !== undefined) void this.send(name, target, outbox, due)
+  }
+
+  /** It takes a pass over all members, so a host that is no sender looks again only now and then. */
+  private viewOf(name: string, target: NotifyTarget, now: Millis): Omit<SenderView, 'awakeSince'> {
+    if (now >= (this.idleUntil.get(name) ?? 0)) {
+      const turn = sendersOf(this.node, target).findIndex(({ id }) => id === this.node.network.self)
+      if (turn >= 0) return { turn, isInMinority: this.init.mayBeCutOff() }
+      this.idleUntil.set(name, now + IDLE_LOOK_MS)
+    }
+    return { turn: -1, isInMinority: false }
   }
 
   private async send(name: string, target: NotifyTarget, outbox: Outbox, message: AlertMessage): Promise<void> {

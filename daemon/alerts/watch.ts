@@ -8,6 +8,7 @@ import {
   FailoverLog,
   type GroupFacts,
   inTurnOrder,
+  isDiskFull,
   isInMinority,
   type LedgerValue,
   MAX_REPORTERS,
@@ -115,7 +116,7 @@ export class Watch {
     const { directory, network, labels } = this.node
     if (labels().class === 'intermittent') return true
     if (this.reporters.length < MAX_REPORTERS || this.reporters.includes(network.self)) return false
-    return this.reporters.map(directory.find).every(member => takesPart(member) && member!.troubles === undefined)
+    return this.reporters.map(directory.find).every(member => takesPart(member) && !isDiskFull(member!))
   }
 
   private survey(group: string): Survey {

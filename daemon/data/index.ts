@@ -44,6 +44,7 @@ export interface AppData {
   readonly departures: Pick<Departures, 'withData' | 'atRisk' | 'evacuate'>
   /** Says how far the work on an app's data is, if there is any. */
   activities(): { readonly app: string; readonly progress: DataProgress }[]
+  isLoadingDump(app: string): boolean
   /** Of the apps whose settings ask for snapshots. */
   statuses(): ReadonlyMap<string, SnapshotStatus>
   problems(app: string): string[]
@@ -81,6 +82,7 @@ export async function createAppData(init: Omit<DataContext, 'signal'>): Promise<
     admit: (app, how, signal) => moves.arrivals.admit(app, how, signal),
     planSnapshots: new PlanSnapshots(parts),
     planRestores: new PlanRestores(parts),
+    isLoadingDump: app => parts.restores.loading.has(app),
     statuses: () => upkeep.statuses,
     problems: app => upkeep.problems(app),
     async verify(app, { run: { data, volumes } }, signal) {

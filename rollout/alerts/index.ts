@@ -6,9 +6,16 @@
 //   outbox.ts    the messages that a target has not received yet
 
 export { messagesOf, receiptOf } from './messages.ts'
-export { type DeliveryResult, MAX_SENDERS, Outbox, type StoredQueue, storedQueueSchema } from './outbox.ts'
+export {
+  type DeliveryResult,
+  MAX_SENDERS,
+  Outbox,
+  type SenderView,
+  type StoredQueue,
+  storedQueueSchema,
+} from './outbox.ts'
 export { type Announcement, MAX_LOOK_GAP_MS, MAX_REPORTERS, Reporter, type ReporterView } from './reporter.ts'
-export { inTurnOrder, isInMinority, takesPart } from './roles.ts'
+export { inTurnOrder, isDiskFull, isInMinority, takesPart } from './roles.ts'
 export { AlertTable, byUrgency, type TableEntry, tableEntriesSchema } from './table.ts'
 export { FailoverLog } from './troubles/failovers.ts'
 export { troublesIn } from './troubles/group.ts'

@@ -1,6 +1,7 @@
 import {
   type AlertChange,
   type AlertMessage,
+  alertChangeSchema,
   LIMITS,
   MAX_ALERT_TEXT,
   MAX_MESSAGE_ALERTS,
@@ -33,6 +34,8 @@ export function messagesOf(changes: readonly AlertChange[], reporter: string, at
   for (const { summary, cause, remedy, output, ...rest } of changes) {
     const texts = { summary: cut(summary), cause: cut(cause), remedy: cut(remedy) }
     const change = { ...rest, ...texts, ...(output && { output: output.slice(-MAX_ALERT_TEXT).toWellFormed() }) }
+    // Members would refuse the whole message.
+    if (!alertChangeSchema.safeParse(change).success) continue
     const bytes = Buffer.byteLength(JSON.stringify(change)) + 1
     if (bytes > room || batches.at(-1)!.length === MAX_MESSAGE_ALERTS) {
       batches.push([])

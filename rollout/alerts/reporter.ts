@@ -26,8 +26,6 @@ const CATCH_UP_MS = 8_000
 export const MAX_LOOK_GAP_MS = 5_000
 /** Reporters may disagree, so one leaves another's alert to it for this long. */
 const DEFERENCE_MS = 5 * 60_000
-/** How far two reporters' times for the same event may differ. */
-const SAME_EVENT_MS = 30_000
 
 export interface ReporterView {
   readonly fleet: string
@@ -118,6 +116,7 @@ export class Reporter {
   #openings(now: Now, elapsedMs: number, view: ReporterView): Announcement[] {
     for (const trouble of view.troubles) {
       const known = this.#sightings.get(trouble.key)
+      if (trouble.state === 'over' && !trouble.isEvent) continue
       if (trouble.state === 'uncertain') {
         if (known !== undefined) known.seenAt = now.steady
         continue
@@ -128,22 +127,23 @@ export class Reporter {
     for (const [key, { trouble, seenAt }] of this.#sightings)
       if (now.steady - seenAt > HOLD_MS || this.#isAnnounced(trouble)) this.#sightings.delete(key)
     return [...this.#sightings.values()]
-      .filter(({ trouble, lastedMs }) => trouble.happenedAt !== undefined || lastedMs >= HOLD_MS)
+      .filter(({ trouble, lastedMs }) => trouble.isEvent || lastedMs >= HOLD_MS)
       .sort((a, b) => byUrgency(a.trouble, b.trouble))
       .slice(0, Math.max(0, MAX_OPEN - this.#table.open().length))
       .map(sighting => this.#opening(sighting, view))
   }
 
-  #isAnnounced({ key, happenedAt }: Trouble): boolean {
+  #isAnnounced({ key, isEvent = false }: Trouble): boolean {
     const entry = this.#table.get(key)
-    if (entry === undefined) return false
-    return entry.change.status === 'firing' || (happenedAt !== undefined && entry.at >= happenedAt - SAME_EVENT_MS)
+    return entry !== undefined && (isEvent || entry.change.status === 'firing')
   }
 
   #opening({ trouble, since }: Sighting, { fleet, isInMinority }: ReporterView): Announcement {
-    const { state: _, happenedAt: __, evidence, key, hosts, ...alert } = trouble
+    const { state: _, isEvent: __, resolution: ___, evidence, key, hosts, ...alert } = trouble
     // Every reporter derives the same id, since it depends on nothing but the alert before.
-    const id = idOf(fleet, key, this.#table.get(key)?.change.id ?? '')
+    const before = this.#table.get(key)
+    let id = idOf(fleet, key, before?.change.id ?? '')
+    while (before?.earlier.includes(id)) id = idOf(fleet, key, id)
     const change: AlertChange = {
       id,
       status: 'firing',
@@ -174,9 +174,8 @@ export class Reporter {
   }
 }
 
-function resolutionOf({ kind, hosts }: AlertChange, { members }: ReporterView): string | undefined {
-  if (kind === 'rollback') return 'A later rollout has succeeded.'
-  if (kind === 'failover') return 'The app is healthy on its new host, or has moved on.'
-  const isGone = kind === 'host-down' && !members.some(member => member.name === hosts[0] && isLiving(member))
-  return isGone ? 'The host did not return, but is no longer a member.' : undefined
+function resolutionOf({ key, kind, hosts }: AlertChange, { troubles, members }: ReporterView): string | undefined {
+  if (kind !== 'host-down') return troubles.find(trouble => trouble.key === key)?.resolution
+  const isBack = members.some(member => member.name === hosts[0] && isLiving(member))
+  return isBack ? undefined : 'The host did not return, but is no longer a member.'
 }

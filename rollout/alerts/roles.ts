@@ -7,7 +7,7 @@ type Candidate = Pick<WatchedMember, 'id' | 'name' | 'status' | 'class' | 'featu
 export const takesPart = (member: Candidate | undefined): boolean =>
   isReachable(member) && member!.class !== 'intermittent' && capabilitiesOf(member).sendsAlerts
 
-const isDiskFull = ({ troubles = [] }: Candidate): boolean => troubles.some(({ kind }) => kind === 'disk')
+export const isDiskFull = ({ troubles = [] }: Candidate): boolean => troubles.some(({ kind }) => kind === 'disk')
 
 /** A host whose disk is nearly full comes last, since an event must be on disk before it is sent. */
 export const inTurnOrder = <T extends Candidate>(members: readonly T[]): T[] =>

@@ -1,8 +1,9 @@
-import { capabilitiesOfVoters, type Millis } from '../../protocol/index.ts'
+import { capabilitiesOfVoters, type Millis, type NodeId } from '../../protocol/index.ts'
 import { appsOf } from '../ledger/state/read.ts'
 import type { App } from '../ledger/state/value.ts'
 import { healing, type ReplicaRecords, unprovenIn, watched } from '../placement/failing.ts'
 import { reassignment } from '../placement/hosts.ts'
+import { mayBeRebooting } from '../placement/reboots.ts'
 import type { Duty, DutyView, Finding } from './duty.ts'
 import { hasLiveMajority, isVoter } from './voters.ts'
 
@@ -32,7 +33,10 @@ export const failover: Duty = {
         const isReliable = hasLiveMajority(view) && steady - lookedAt <= MAX_GAP_MS
         lookedAt = steady
         const apps = isReliable ? appsOf(view.value).filter(({ assignment }) => assignment !== null) : []
-        records = new Map(apps.map(app => [app.layer, watched(records.get(app.layer), app, view.members, steady)]))
+        const isRebooting = (node: NodeId): boolean => mayBeRebooting(view.value, node, view.now.wall)
+        records = new Map(
+          apps.map(app => [app.layer, watched(records.get(app.layer), app, view.members, steady, isRebooting)]),
+        )
         if (isReliable) return moves(view, apps, watchingSince, records)
         // The member list may be outdated, so every failover time starts again.
         watchingSince = steady

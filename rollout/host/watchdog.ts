@@ -37,12 +37,11 @@ export class Watchdog {
     const since = before?.health === health && before.pid === run?.pid ? before.since : now
     this.#latest = { pid: run?.pid, health, since }
     if (run === undefined || health !== 'failing') return undefined
-    const doubled = (first: number, times: number): number =>
-      backoffMs({ first, last: Math.max(first, MAX_BACKOFF_MS) }, times)
-    const dueAt = since + doubled(restartAfterMs, this.#restarts)
+    const backoff = { first: restartAfterMs, last: Math.max(restartAfterMs, MAX_BACKOFF_MS) }
+    const dueAt = since + backoffMs(backoff, this.#restarts)
     if (this.#passedAs === run.pid) return dueAt
-    // A slow start, such as a database's recovery, begins again with each restart. So its time grows too.
-    return Math.max(dueAt, run.startedAt + doubled(startWithinMs, Math.max(0, this.#restarts - 1)))
+    // A slow start, such as a database's recovery, begins again with each restart. So its time grows without a limit.
+    return Math.max(dueAt, run.startedAt + startWithinMs * 2 ** Math.max(0, this.#restarts - 1))
   }
 
   /** Call before each restart, so that one that fails is not repeated at once. */

@@ -46,6 +46,7 @@ export function watched(
   app: App,
   members: Pick<MemberList, 'find'>,
   now: number,
+  isRebooting: (node: NodeId) => boolean,
 ): ReplicaRecords {
   const { placement, assignment } = app
   if (placement === null || assignment === null || isPinned(placement) || placement.replicas === null || isStopped(app))
@@ -55,7 +56,8 @@ export function watched(
     assignment.map(node => {
       const known = before?.get(node)
       const record = known?.failoverMs === failoverMs ? known : new ReplicaRecord(now, failoverMs)
-      record.observe(now, conditionOf(app, members.find(node)))
+      const condition = conditionOf(app, members.find(node))
+      record.observe(now, condition !== 'serving' && isRebooting(node) ? 'excused' : condition)
       return [node, record]
     }),
   )

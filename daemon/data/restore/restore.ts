@@ -58,6 +58,9 @@ function cannotSave(error: unknown): never {
 }
 
 export class Restores {
+  /** The apps whose `data.load` is running. */
+  readonly loading = new Set<string>()
+
   constructor(
     private readonly context: DataContext,
     private readonly snapshots: Snapshots,
@@ -200,13 +203,17 @@ export class Restores {
     const before = isRetry ? last.before : referenceTo(taken)
     if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, state: 'loading', before })
     operation.report({ step: 'loading the dump' })
-    await loadFrom(set.lead, createReadStream(join(incomingOf(set), DUMP)), operation.signal).catch(error => {
-      const { code, message } = toFleetError(error)
-      throw new FleetError(
-        code,
-        before === null ? message : `${message}; snapshot ${before.snapshot.slice(0, 8)} has the data from before`,
-      )
-    })
+    this.loading.add(set.lead.name)
+    const loaded = loadFrom(set.lead, createReadStream(join(incomingOf(set), DUMP)), operation.signal)
+    await loaded
+      .finally(() => this.loading.delete(set.lead.name))
+      .catch(error => {
+        const { code, message } = toFleetError(error)
+        throw new FleetError(
+          code,
+          before === null ? message : `${message}; snapshot ${before.snapshot.slice(0, 8)} has the data from before`,
+        )
+      })
     await this.owner.markOutdated([set.lead.name], 'replaced')
     if (plan !== undefined) await writeRestored(set.work, { generation: plan.generation, state: 'loaded', before })
     return taken === undefined ? {} : { snapshot: taken.snapshot }

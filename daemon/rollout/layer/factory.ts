@@ -123,6 +123,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       group: () => node.labels().group,
       state: () => layer.status().state,
       isHostDrained,
+      isLoadingDump: () => init.appData?.isLoadingDump(name) === true,
       collect: (...details) => evidence.collect(...details),
       note: audit.note,
       log,

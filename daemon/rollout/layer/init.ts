@@ -35,7 +35,14 @@ export interface LayerInit {
   readonly appData?:
     | Pick<
         AppData,
-        'planSnapshots' | 'planRestores' | 'settleMoves' | 'beforeInstall' | 'admit' | 'statuses' | 'problems'
+        | 'planSnapshots'
+        | 'planRestores'
+        | 'settleMoves'
+        | 'beforeInstall'
+        | 'admit'
+        | 'statuses'
+        | 'problems'
+        | 'isLoadingDump'
       >
     | undefined
   readonly leases?: Pick<Leases, 'admit'> | undefined

@@ -28,6 +28,8 @@ export interface RestartsInit {
   state(): LayerState
   /** A drained program may fail its checks on purpose. */
   isHostDrained(): boolean
+  /** A load that is cut off leaves partial data. */
+  isLoadingDump(): boolean
   readonly collect: LayerEvidence['collect']
   readonly note: AuditWriter
   readonly log: Logger
@@ -101,7 +103,8 @@ class Restarts {
     const { digest, taints } = driver.current()
     const after = driver.settings().restartAfter ?? defaultRestartAfter(failover) ?? 'never'
     const isUpdating = ['draining', 'starting', 'verifying'].includes(init.state())
-    const isLeftAlone = isUpdating || init.isHostDrained() || taints.some(({ why }) => why === 'hotfix')
+    const isLeftAlone =
+      isUpdating || init.isHostDrained() || init.isLoadingDump() || taints.some(({ why }) => why === 'hotfix')
     // A restart must not hide a failure from a rollout. But a soak or a rollback may never end.
     const isOnTrial = init.state() === 'reverting' || rollingOut === digest
     const restartAfterMs = after === 'never' || isLeftAlone ? undefined : Math.max(after, isOnTrial ? startWithinMs : 0)

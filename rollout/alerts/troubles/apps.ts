@@ -30,7 +30,8 @@ export function appTroubles(facts: GroupFacts, apps: readonly AppState[]): Troub
       isReachable(member) ||
       (member.class !== 'intermittent' && (app === undefined || isPlaced(app, member.id, facts.labelsOf(member))))
     const own = (byApp.get(name) ?? []).filter(each => each.layer.digest !== null && belongs(each))
-    return appTrouble(facts, name, app, own) ?? []
+    const hasCompleted = own.length > 0 && own.every(({ layer }) => layer.completed !== undefined)
+    return (hasCompleted ? undefined : appTrouble(facts, name, app, own)) ?? []
   })
 }
 
@@ -72,10 +73,12 @@ function appTrouble(
       evidence: { type: 'program', node: first.member.id },
     }
   }
-  const hasNoHost = instances.length === 0 && app?.assignment != null && app.target !== null && isOver(app.phase)
+  const hasNoHost = instances.length === 0 && app !== undefined && awaitsHost(facts, app)
   const isDown = serving.length === 0 && excused.length === 0 && (down.length > 0 || hasNoHost)
-  const lastFailed = down.some(({ layer }) => layer.health === 'failing')
-  if (!isDown && excused.length === 0 && !lastFailed) return undefined
+  // An open alert stays open until each instance that may have caused it is known to serve.
+  const mayFail = ({ member, layer }: Instance): boolean =>
+    layer.health === 'failing' || (isReachable(member) && member.drained === null)
+  if (!isDown && ![...down, ...excused].some(each => serving.length === 0 || mayFail(each))) return undefined
   const hosts = namesOf(down.map(({ member }) => member))
   return {
     ...common,
@@ -86,3 +89,7 @@ function appTrouble(
     remedy: `Bring a host back or add one. ${status} says whether the app can move.`,
   }
 }
+
+/** Whether an app has replicas that should run now. Those on a device may be offline. */
+const awaitsHost = ({ find }: GroupFacts, { assignment, target, phase }: AppState): boolean =>
+  assignment?.every(node => find(node)?.class !== 'intermittent') === true && target !== null && isOver(phase)

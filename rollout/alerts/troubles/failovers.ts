@@ -27,6 +27,7 @@ interface Seen {
 /** Notices failovers by comparing ledger values, since the ledger keeps only the present assignment. */
 export class FailoverLog {
   readonly #seen = new Map<string, readonly Seen[]>()
+  readonly #counts = new Map<string, number>()
   readonly #failovers = new Map<string, Failover>()
 
   observe(value: LedgerValue, facts: Pick<GroupFacts, 'find'>, at: Millis): void {
@@ -40,7 +41,11 @@ export class FailoverLog {
       const hasData = to.some(node => app.moves?.arrived.some(each => each.node === node))
       const names = from.map(node => nameIn(facts, node)).sort()
       const failover = { group, app: app.layer, from: names, to, wasDown, hasData, at }
-      setRecent(this.#failovers, `failover/${group}/${app.layer}/${to.toSorted()[0]}`, failover, MAX_FAILOVERS)
+      // Reporters may see it at different times, so the key holds no time.
+      const [source, destination] = [from.toSorted()[0]!, to.toSorted()[0]!]
+      const route = `failover/${group}/${app.layer}/${app.generation}/${source}/${facts.find(source)?.epoch}/${destination}`
+      const count = setRecent(this.#counts, route, (this.#counts.get(route) ?? 0) + 1, MAX_FAILOVERS)
+      setRecent(this.#failovers, `${route}/${count}`, failover, MAX_FAILOVERS)
       return { app, trials: trials.filter(node => !to.includes(node)) }
     }
     this.#seen.set(
@@ -66,7 +71,8 @@ export class FailoverLog {
         kind: 'failover',
         severity: 'warning',
         state: isOver ? 'over' : 'present',
-        happenedAt: at,
+        isEvent: true,
+        ...(isOver && { resolution: 'The app is healthy on its new host, or has moved on.' }),
         group,
         app,
         hosts: [...from, ...hosts],

@@ -1,28 +1,17 @@
-import {
-  AGENT_LAYER,
-  describeSnapshots,
-  type HostTrouble,
-  isReachable,
-  withoutSuperseded,
-} from '../../../protocol/index.ts'
-import { coversHost } from '../../ledger/state/state.ts'
+import { describeSnapshots, type HostTrouble, isReachable, withoutSuperseded } from '../../../protocol/index.ts'
 import { majorityOf } from '../../ledger/voters/selection.ts'
+import { mayBeRebooting } from '../../placement/reboots.ts'
 import { type GroupFacts, listOf, nameIn, type Trouble, type WatchedMember } from './trouble.ts'
 
-/** How long a reboot or a new system may keep a host down without an alert. */
-const MAX_REBOOT_MS = 15 * 60_000
 /** Leaves room in the table for other alerts when a large group is lost. */
 const MAX_DOWN = 400
 
-/** Whether a host is out of service on purpose: drained, or rebooting under a permit. */
-export function isInMaintenance({ ledger, now }: GroupFacts, member: WatchedMember): boolean {
-  if (member.drained !== null) return true
-  if (typeof ledger !== 'object' || isReachable(member) || now.steady - member.since > MAX_REBOOT_MS) return false
-  return ledger.permits.some(
-    permit =>
-      permit.node === member.id && permit.kind !== 'recover' && (coversHost(permit) || permit.app === AGENT_LAYER),
-  )
-}
+const isRebooting = ({ ledger, now }: GroupFacts, member: WatchedMember): boolean =>
+  typeof ledger === 'object' && !isReachable(member) && mayBeRebooting(ledger, member.id, now.wall)
+
+/** Whether a host is out of service on purpose. */
+export const isInMaintenance = (facts: GroupFacts, member: WatchedMember): boolean =>
+  member.drained !== null || isRebooting(facts, member)
 
 export function quorumTroubles(facts: GroupFacts): Trouble[] {
   const { group, ledger, find } = facts
@@ -31,6 +20,7 @@ export function quorumTroubles(facts: GroupFacts): Trouble[] {
   const missing = voters.filter(node => !isReachable(find(node)))
   const hasMajority = (without: number): boolean => voters.length - without >= majorityOf(voters.length)
   if (ledger !== 'unreadable' && hasMajority(missing.length)) return []
+  // A drain does not excuse a voter for long, since the group cannot work without its majority.
   const rebooting = missing.flatMap(node => find(node) ?? []).filter(member => isRebooting(facts, member))
   const hosts = missing.map(node => nameIn(facts, node)).sort()
   const cause =
@@ -51,10 +41,6 @@ export function quorumTroubles(facts: GroupFacts): Trouble[] {
     },
   ]
 }
-
-/** A drain does not excuse a voter, since the group cannot work without its majority. */
-const isRebooting = (facts: GroupFacts, member: WatchedMember): boolean =>
-  isInMaintenance(facts, { ...member, drained: null })
 
 export function hostTroubles(facts: GroupFacts): Trouble[] {
   const members = withoutSuperseded(facts.members)

@@ -7,7 +7,7 @@ import {
   nextTime,
   type Schedule,
 } from '../../../protocol/index.ts'
-import { deployedAt, MAX_LATE_MS } from '../../jobs/next-claim.ts'
+import { MAX_LATE_MS } from '../../jobs/next-claim.ts'
 import { isGone, isStopped } from '../../ledger/apps/history.ts'
 import { jobOf } from '../../ledger/apps/runs.ts'
 import type { AppState, JobRun } from '../../ledger/state/value.ts'
@@ -69,7 +69,7 @@ function problemOf(app: AppState, job: string, schedule: Schedule, { now, find }
   }
   // A run in progress excuses the times that it overlaps.
   if (last?.end === null) return undefined
-  const after = Math.max(last?.end.at ?? 0, deployedAt(app, app.target?.image ?? null), app.jobsAfter ?? 0)
+  const after = Math.max(last?.end.at ?? 0, deployEndedAt(app), app.jobsAfter ?? 0)
   const due = after === 0 ? undefined : nextTime(schedule, after)
   if (due === undefined || now - due <= MAX_LATE_MS) return undefined
   return {
@@ -79,6 +79,12 @@ function problemOf(app: AppState, job: string, schedule: Schedule, { now, find }
     remedy: `A job needs a quorum and a host that is in service. Once it has both, ${again}.`,
     command: `fleetctl jobs ${app.layer} ${where}`,
   }
+}
+
+/** No host may have had the job before that. */
+function deployEndedAt({ history, target, progressAt }: AppState): number {
+  const deploy = history.findLast(({ image }) => image === target?.image)
+  return deploy === undefined ? 0 : (deploy.end?.at ?? progressAt)
 }
 
 export function jobTroubles(facts: GroupFacts, app: AppState): Trouble[] {

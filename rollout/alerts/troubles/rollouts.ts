@@ -1,28 +1,33 @@
-import { millis, PRE_DEPLOY } from '../../../protocol/index.ts'
+import { PRE_DEPLOY } from '../../../protocol/index.ts'
 import { endOf, lastCompleted } from '../../ledger/apps/history.ts'
 import { jobOf } from '../../ledger/apps/runs.ts'
 import { causeOf, describeReason } from '../../ledger/state/reasons.ts'
 import type { AppState, HistoryEntry, Reason } from '../../ledger/state/value.ts'
 import { type GroupFacts, nameIn, type Trouble } from './trouble.ts'
 
-/** For how long a failure is still announced after a later rollout has succeeded. */
+/** For how long a rollback is still announced after a later rollout has succeeded. */
 const RECENT_MS = 5 * 60_000
+const SUCCEEDED = 'A later rollout has succeeded.'
 
 /** Finds the rollouts that went back or stopped without an operator's order. They last until one succeeds. */
 export function rolloutTroubles(facts: GroupFacts, app: AppState): Trouble[] {
   const succeeded = lastCompleted(app)
-  return app.history.flatMap(past => {
-    const plan = facts.plans(past.plan)?.body
-    const end = past.end ?? { ...endOf(app), reason: causeOf(app, plan) }
-    const { phase, reason } = end
+  return app.history.flatMap((past): Trouble[] => {
+    const { phase, reason, at } = past.end ?? { ...endOf(app), reason: causeOf(app, facts.plans(past.plan)?.body) }
     const isPast = past.generation < succeeded
-    if (isPast && facts.now.wall - end.at > RECENT_MS) return []
-    const hasEnded = phase === 'reversing' || phase === 'rolled-back' || phase === 'aborted'
+    const outcome = isPast ? ({ state: 'over', resolution: SUCCEEDED } as const) : ({ state: 'present' } as const)
     const isFailure = reason.code !== 'operator' && reason.code !== 'soaking'
-    if (!isFailure || (!hasEnded && phase !== 'paused')) return []
-    const trouble = describe(facts, app, past, reason, phase)
-    // A paused rollout may go on by itself, so it is no event.
-    return { ...trouble, state: isPast ? 'over' : 'present', ...(hasEnded && { happenedAt: millis(0) }) }
+    if (phase === 'reversing' || phase === 'rolled-back') {
+      const isEvent = !isPast || facts.now.wall - at <= RECENT_MS
+      return isFailure ? [{ ...describe(facts, app, past, reason).rollback, ...outcome, isEvent }] : []
+    }
+    if (phase !== 'paused' && phase !== 'aborted') return []
+    const { rollback, failure } = describe(facts, app, past, reason)
+    // The ledger does not say whether it was a rollback that stopped, in which case that is not over.
+    return [
+      { ...rollback, ...outcome, ...(!isPast && { state: 'uncertain' }) },
+      ...(isFailure ? [{ ...failure, ...outcome }] : []),
+    ]
   })
 }
 
@@ -31,8 +36,7 @@ function describe(
   app: AppState,
   { generation, version }: HistoryEntry,
   reason: Reason,
-  phase: AppState['phase'],
-): Omit<Trouble, 'state'> {
+): Record<'rollback' | 'failure', Omit<Trouble, 'state'>> {
   const { group, layer } = app
   const { node, code } = reason
   const run =
@@ -48,21 +52,22 @@ function describe(
     evidence,
   }
   const key = `${group}/${layer}/${generation}`
-  if (phase === 'reversing' || phase === 'rolled-back')
-    return {
+  return {
+    rollback: {
       ...common,
       key: `rollback/${key}`,
       kind: 'rollback',
       severity: 'warning',
       summary: `${version} failed in ${group}, and was rolled back`,
       remedy: `Fix the release and deploy again. See "fleetctl status ${layer} --group ${group}" and "fleetctl evidence list".`,
-    }
-  return {
-    ...common,
-    key: `rollout/${key}`,
-    kind: 'rollout-failed',
-    severity: 'problem',
-    summary: `the rollout of ${version} in ${group} has ${code === 'stalled' ? 'stalled' : 'failed'}`,
-    remedy: `"fleetctl status ${layer} --group ${group}" prints the command that continues or ends it.`,
+    },
+    failure: {
+      ...common,
+      key: `rollout/${key}`,
+      kind: 'rollout-failed',
+      severity: 'problem',
+      summary: `the rollout of ${version} in ${group} has ${code === 'stalled' ? 'stalled' : 'failed'}`,
+      remedy: `"fleetctl status ${layer} --group ${group}" prints the command that continues or ends it.`,
+    },
   }
 }

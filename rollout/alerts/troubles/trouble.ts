@@ -4,8 +4,7 @@ import type { ListedMember } from '../../members.ts'
 import type { HostLabels } from '../../placement/match.ts'
 
 export interface WatchedMember extends ListedMember {
-  /** Why the host is not healthy. */
-  readonly reason: string
+  readonly epoch: number
   readonly services: readonly { readonly name: string; readonly health: string }[]
   readonly troubles?: readonly HostTrouble[] | undefined
 }
@@ -37,7 +36,9 @@ export interface Trouble extends Omit<Alert, 'id' | 'kind' | 'hosts' | 'since' |
   /** `uncertain` neither opens an alert nor ends one. */
   readonly state: 'present' | 'uncertain' | 'over'
   /** Set for an event, such as a rollback. It is announced at once, a single time, and even if it is over already. */
-  readonly happenedAt?: Millis
+  readonly isEvent?: boolean
+  /** Says how it ended, if it is over. */
+  readonly resolution?: string
   /** Where to ask for the cause and the app's output. */
   readonly evidence?:
     | { readonly type: 'program' | 'update' | 'snapshot'; readonly node: NodeId }

@@ -138,6 +138,7 @@ test('on a healthy fleet, doctor finds no problems and summarizes each check', (
       'private-network: no app uses it',
       'isolation: fleetd runs as root, which lets it run apps as a separate user; no app with secrets shares its user with another app',
       'invites: this daemon is too old to list invites',
+      'alerts skipped: this fleetd is too old to send alerts',
     ],
   )
 })

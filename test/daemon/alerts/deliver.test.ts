@@ -92,6 +92,11 @@ test('no text makes a request that is too large or has an invalid header', () =>
   )
 })
 
+test('any name of a job fits in a message, and an alert that does not fit costs no other its place', () => {
+  const [message] = messagesOf([change(1, { job: 'backup_' }), change(2, { app: '-' }), change(3)], 'web1', 0)
+  expect(alertMessageSchema.parse(message).alerts.map(({ id }) => Number(id))).toEqual([1, 3])
+})
+
 test('many alerts are split into events that fit, and none is lost', () => {
   const alerts = hostsDown(400).map(each => ({ ...each, cause: 'é'.repeat(600) }))
   const messages = messagesOf(alerts, 'web1', 0)

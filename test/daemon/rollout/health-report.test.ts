@@ -72,6 +72,7 @@ async function host(alive: number, imageBytes = 1_000, first: Partial<typeof RUN
     promises: { states: () => undefined },
     drift: { taints: () => [] },
     evacuation: { reason: () => undefined },
+    troubles: { list: () => [] },
     drains: { report: () => null },
   } as unknown as HealthSources)
   async function change(...states: Partial<typeof RUNNING>[]) {

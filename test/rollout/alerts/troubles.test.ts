@@ -3,7 +3,7 @@ import { millis, type NodeId } from '../../../protocol/index.ts'
 import { FailoverLog, type GroupFacts, troublesIn, type WatchedSettings } from '../../../rollout/index.ts'
 import { memberView } from '../../support/members.ts'
 import { image, knownPlans, NODES, NOW } from '../ledger/fixtures.ts'
-import { labels } from '../ledger/formats.ts'
+import { labels, withRollout } from '../ledger/formats.ts'
 import { group, placedOn } from '../ledger/group.ts'
 
 const [A, B, C] = NODES as [NodeId, NodeId, NodeId]
@@ -36,6 +36,7 @@ function fleet(ledger = group('per-app').roll('v1'), settings: WatchedSettings |
       const facts = { group: 'web', members, ledger: value, plans: knownPlans, now, find, labelsOf: () => labels }
       return troublesIn({ ...facts, settingsOf: () => settings ?? undefined, ...change }, failovers)
     },
+    present: (): string[] => self.seen().filter(text => text.startsWith('present')),
     seen: (change?: Partial<GroupFacts>) => self.troubles(change).map(({ state, summary }) => `${state}: ${summary}`),
   }
   return self
@@ -57,10 +58,9 @@ describe('a host that is down', () => {
     web.host(0, { status: 'failed', drained: 'a new disk' })
     web.ledger.act({ type: 'grant', node: B, zone: 'z', unavailable: [], reboot: 'agent' })
     web.host(1, { status: 'failed' })
-    const present = () => web.seen().filter(text => text.startsWith('present'))
-    expect(present()).toEqual([])
+    expect(web.present()).toEqual([])
     web.now = millis(NOW + 16 * MINUTE)
-    expect(present()).toEqual(['present: group web has lost its quorum', 'present: host n1 in web is down'])
+    expect(web.present()).toEqual(['present: group web has lost its quorum', 'present: host n1 in web is down'])
   })
 
   test('is no trouble once a rebuilt host has its name', () => {
@@ -100,6 +100,25 @@ describe('an app', () => {
     expect(web.troubles()).toContainEqual(expect.objectContaining({ key: 'app/web/app', state: 'uncertain' }))
   })
 
+  test('is no trouble because one of its hosts is drained, unless it was failing there', () => {
+    const web = fleet()
+    web.host(0, { drained: 'a new disk' })
+    expect(web.seen()).toEqual([])
+    web.app(0, { health: 'failing' })
+    expect(web.troubles()).toMatchObject([{ key: 'app/web/app', state: 'uncertain' }])
+  })
+
+  test.each([
+    ['has completed on a host that is down', { status: 'failed' }, { completed: 'one-shot' }],
+    ['is on a device that is away', { status: 'away', class: 'intermittent' }, {}],
+  ])('is no trouble if its only replica %s', (_, host, app) => {
+    const web = fleet(group('per-app').roll('v1', placedOn(A)))
+    for (const at of [1, 2]) web.host(at, { layers: [] })
+    web.host(0, host)
+    web.app(0, app)
+    expect(web.troubles().filter(({ kind }) => kind === 'app-failing')).toEqual([])
+  })
+
   test('is trouble if a service fails its own checks', () => {
     const web = fleet(undefined, { services: { http: {} as never } })
     web.host(0, { services: [{ name: 'other', health: 'failing' }] })
@@ -110,25 +129,31 @@ describe('an app', () => {
 })
 
 describe('a rollout', () => {
-  test('that a host fails is a rollback until a later one succeeds, and is forgotten some minutes after', () => {
+  test('that a host fails is a rollback until a later one succeeds, and no news some minutes after', () => {
     const web = fleet()
     web.ledger.start('v2').step(A, 'rolledback').finish()
     expect(web.troubles()).toMatchObject([{ kind: 'rollback', state: 'present', cause: 'n0 failed: the check failed' }])
     web.ledger.roll('v3')
     expect(web.troubles()).toMatchObject([{ kind: 'rollback', state: 'over' }])
     web.now = millis(NOW + 6 * MINUTE)
-    expect(web.seen()).toEqual([])
+    expect(web.troubles().filter(({ isEvent }) => isEvent)).toEqual([])
+  })
+
+  test.each(['pause', 'abort'] as const)('is not over because its rollback gets the order to %s', order => {
+    const web = fleet()
+    web.ledger.start('v2').step(B).step(A, 'rolledback').order(order)
+    expect(web.troubles()).toMatchObject([{ key: 'rollback/web/app/2', state: 'uncertain' }])
   })
 
   test.each(['undo', 'pause', 'abort'] as const)("is no trouble after an operator's %s", order => {
     const web = fleet()
     web.ledger.start('v2').step(A).order(order)
-    expect(web.seen()).toEqual([])
+    expect(web.present()).toEqual([])
   })
 
   test('that fails with no way back is trouble', () => {
     const web = fleet(group('per-app').start('v1').step(A, 'rolledback'))
-    expect(web.seen()).toEqual(['present: the rollout of v1 in web has failed'])
+    expect(web.present()).toEqual(['present: the rollout of v1 in web has failed'])
   })
 })
 
@@ -148,6 +173,21 @@ describe('a failover', () => {
     expect(failovers(web)).toEqual(['present: app in web failed over from n0 to n1'])
     web.host(1, { layers: web.members[0]!.layers })
     expect(web.seen()).toEqual(['present: host n0 in web is down', 'over: app in web failed over from n0 to n1'])
+  })
+
+  test('that repeats an earlier one has a key of its own', () => {
+    const web = onA()
+    const keys = () => web.troubles().flatMap(({ kind, key }) => (kind === 'failover' ? key : []))
+    for (const [down, up, to] of [
+      [0, 1, B],
+      [1, 0, A],
+      [0, 1, B],
+    ] as const) {
+      web.host(down, { status: 'failed' })
+      web.host(up, { status: 'alive' })
+      web.assign([to])
+    }
+    expect(new Set(keys()).size).toBe(3)
   })
 
   test('of a failing replica is reported once the old one is dropped', () => {
@@ -209,6 +249,14 @@ describe('a job', () => {
     web.now = millis(NOW + 66 * MINUTE)
     expect(causes(web)).toEqual([expect.stringContaining('has not run since it was due')])
     run(web, 1)
+    expect(causes(web)).toEqual([])
+  })
+
+  test('is not late for a time that passed while its release was being deployed', () => {
+    const ledger = group('per-app').roll('v1')
+    ledger.value = withRollout(ledger.value, { progressAt: millis(NOW + 65 * MINUTE) })
+    const web = fleet(ledger, { jobs })
+    web.now = millis(NOW + 66 * MINUTE)
     expect(causes(web)).toEqual([])
   })
 

@@ -106,6 +106,16 @@ test('replicas leave hosts that are in a boot loop, even if none serves steadily
   ).toEqual([c, d])
 })
 
+test('reboots under a permit are no boot loop', () => {
+  const app = fleet([a])
+  for (let boot = 0; boot < 3; boot++) {
+    app.ledger.act({ type: 'grant', node: a, zone: 'z', unavailable: [], reboot: 'agent' })
+    app.goesDown(a).after(20_000)
+    app.list(a, { status: 'alive' }).ledger.release(a)
+    expect(app.after(FAILOVER_MS)).toEqual([a])
+  }
+})
+
 test('one replica that fails everywhere tries two hosts, whichever voter acts, and gives each its time to start', () => {
   const app = fleet([a]).fails(a)
   expect(app.after(2 * FAILOVER_MS)).toEqual([a, b])

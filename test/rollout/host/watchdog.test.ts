@@ -44,7 +44,7 @@ test('a program that has not passed yet gets its time to start, and more after e
     waits.push(watchdog.step(now + 3_000, program('failing', now))! - now)
     watchdog.restarting()
   }
-  expect(waits.map(ms => Math.floor(ms / 60_000))).toEqual([5, 5, 10, 20, 40, 60, 60, 60])
+  expect(waits.map(ms => Math.floor(ms / 60_000))).toEqual([5, 5, 10, 20, 40, 80, 160, 320])
 })
 
 test('an adopted program that has had its time to start is restarted after the usual time', () =>

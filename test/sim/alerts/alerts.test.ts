@@ -153,6 +153,19 @@ test('a daemon that restarts within seconds is not reported', () => {
   expect(world.received).toEqual([])
 })
 
+test('a member cannot suppress an alert by using up its id', () => {
+  const [rehearsal, world] = [new World(3, 1), new World(3, 1)]
+  for (const isFailing of [true, false, true]) {
+    rehearsal.hosts[1]!.isFailing = isFailing
+    rehearsal.run(60_000)
+  }
+  const [, ended, next] = rehearsal.changes()
+  for (const { table, id } of world.hosts) table.apply([{ ...next!, status: 'resolved' }, ended!], id, ended!.since)
+  world.hosts[1]!.isFailing = true
+  world.run(60_000)
+  expect(world.changes()).toMatchObject([{ key: APP, status: 'firing' }])
+})
+
 describe.runIf(SWEEP)('planted faults', () => {
   test.each([
     ['no-receipts', 'losesReporter'],

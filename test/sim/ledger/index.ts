@@ -7,9 +7,9 @@ import { isBehind, rolloutsIn } from '../../../rollout/index.ts'
 import { lateViolation } from './checks/independence.ts'
 import { isActive, rolloutsOf } from './checks/read.ts'
 import { startChurn } from './churn.ts'
+import { beginOutage } from './failing-app.ts'
 import { EPOCH_START } from './fleet.ts'
 import { hear } from './hosts.ts'
-import { fallIll } from './illness.ts'
 import { intrude } from './intruder.ts'
 import { allowForPreDeploys } from './jobs.ts'
 import { loseFiles } from './lost-files.ts'
@@ -160,7 +160,7 @@ export function runSchedule(
   let endCheckAt = 0
   while (!isFound() && world.now < EPOCH_START + (rogue ? ROGUE_FOR : FAULTS_FOR + PATIENCE)) {
     if (world.now >= endCheckAt) {
-      if (hasEnded(world) && !fallIll(world)) break
+      if (hasEnded(world) && !beginOutage(world)) break
       if (churn) endCheckAt = world.now + END_CHECK_MS
     }
     const event = agenda.next()

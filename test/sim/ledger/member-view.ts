@@ -12,7 +12,7 @@ import {
   type Requirements,
   type UnavailableMember,
 } from '../../../rollout/index.ts'
-import { looksIll } from './illness.ts'
+import { failsInOutage } from './failing-app.ts'
 import { limitOf, memoryOf } from './memory.ts'
 import { portOf } from './ports.ts'
 import { DETECTION_MS } from './schedule.ts'
@@ -50,7 +50,7 @@ function snapshotOf(world: World, observer: Host, host: Host | undefined): Membe
     digest: current,
     layer: name,
     data: current === null || dataSince === undefined ? undefined : { since: dataSince },
-    health: failingSince <= knownUntil || looksIll(world, host, name) ? 'failing' : 'passing',
+    health: failingSince <= knownUntil || failsInOutage(world, host, name) ? 'failing' : 'passing',
   }))
   const snapshot = {
     id: host.node,

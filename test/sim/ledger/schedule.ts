@@ -76,7 +76,7 @@ export interface Schedule {
   readonly stacks?: boolean
   /** Releases write data, and hosts change their group and lose disks. */
   readonly data?: boolean
-  /** Voters move replicas that keep failing, and the run ends with an app that does. See illness.ts. */
+  /** Voters move replicas that keep failing, and the run ends with an app that does. See failing-app.ts. */
   readonly failing?: boolean
   /** How long a host must be absent before voters reclaim its permits (the policy's `reclaimAfter`). */
   readonly reclaimAfterMs?: number | undefined

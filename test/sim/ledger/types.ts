@@ -26,7 +26,7 @@ import type {
 } from '../../../rollout/index.ts'
 import type { Progress } from '../../../rollout/ledger/state/state.ts'
 import type { Agenda } from '../heap.ts'
-import type { Illness } from './illness.ts'
+import type { Outage } from './failing-app.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
@@ -202,7 +202,7 @@ export interface Queued {
 
 /** The state of one simulation run. */
 export interface World {
-  illness?: Illness
+  outage?: Outage
   readonly random: Random
   readonly schedule: Schedule
   readonly broken: Broken | undefined

@@ -22,7 +22,7 @@ describe('handler spec parsing', () => {
   it.each([
     ['', /there is no script/],
     ['user=', /there is no script; expected \[TYPE\[,TYPE\]\[:NAME\]=\]SCRIPT/],
-    ['member-joined=./x', /"member-joined" is not an event type; expected member-join, .*query, \*/],
+    ['member-joined=./x', /"member-joined" is not an event type; expected member-join, .*query, alert, \*/],
     ['FOO=1 ./x', /"FOO" is not an event type.*contains "=", write it as \*=SCRIPT/],
     ['user,=./x', /"" is not an event type/],
     ['user,,query=./x', /"" is not an event type/],

@@ -12,7 +12,15 @@ afterEach(() => void vi.useRealTimers())
 
 /** A program of an app with a failover time of one minute. It has passed its check, and now fails it. */
 function failing(change: object = {}, ledger = group().roll('v1', placedOn(NODES[0]!))) {
-  const host = { health: 'passing', state: 'running', isDrained: false, taints: [], settings: {}, ...change }
+  const host = {
+    health: 'passing',
+    state: 'running',
+    isDrained: false,
+    isLoading: false,
+    taints: [],
+    settings: {},
+    ...change,
+  }
   const steps: string[] = []
   let changed = (): void => undefined
   const driver = {
@@ -31,6 +39,7 @@ function failing(change: object = {}, ledger = group().roll('v1', placedOn(NODES
     group: () => 'web',
     state: () => host.state as never,
     isHostDrained: () => host.isDrained,
+    isLoadingDump: () => host.isLoading,
     collect: async () => void steps.push('evidence'),
     note: ({ kind }) => void steps.push(kind),
     log: { warn: () => undefined } as never,
@@ -62,6 +71,7 @@ test.each([
   ['its host is drained', { isDrained: true }, { isDrained: false }],
   ['it is drained for an update', { state: 'draining' }, { state: 'running' }],
   ['a rollout verifies it', { state: 'verifying' }, { state: 'running' }],
+  ['a dump is loaded into it', { isLoading: true }, { isLoading: false }],
   ['a hotfix is open', { taints: [{ why: 'hotfix' }] }, { taints: [] }],
   ['its settings say never', { settings: { restartAfter: 'never' } }, { settings: {} }],
 ])('a program is not restarted while %s', async (_, during, after) => {

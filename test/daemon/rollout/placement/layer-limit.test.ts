@@ -33,7 +33,8 @@ function viewOf(...hosts: object[]) {
 }
 
 async function statusOf(...hosts: object[]) {
-  const state = { ...viewOf(...hosts), now: () => NOW, plan: knownPlans, statusOf: () => ({}) }
+  const requirements = { load: async () => undefined, of: () => undefined, plans: knownPlans }
+  const state = { ...viewOf(...hosts), requirements, now: () => NOW, plan: knownPlans, statusOf: () => ({}) }
   const peers = { manifest: async () => ({ release: { select: {}, run: {} } }), report: async () => null }
   return (await appStatuses(state, { app: 'app' }, peers))[0]!
 }

@@ -1,4 +1,4 @@
-import { checkMoves, illnessUnsettled } from '../illness.ts'
+import { checkMoves, outageUnsettled } from '../failing-app.ts'
 import type { Checks, World } from '../types.ts'
 import { createBudgetCheck } from './budget.ts'
 import { createDataCheck } from './data.ts'
@@ -57,7 +57,7 @@ export function createChecks(world: () => World): Checks {
           targets.straggler(name) ?? misplaced(world(), name) ?? overcommitted(world(), name) ?? data.unsettled(name)
         if (violation !== undefined) return violation
       }
-      return illnessUnsettled(world())
+      return outageUnsettled(world())
     },
   }
 }

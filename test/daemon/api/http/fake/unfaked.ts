@@ -4,7 +4,14 @@ import { JOB_ROUTES } from '../../../../../protocol/api/jobs.ts'
 import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
 import { DNS_ROUTES } from '../../../../../protocol/api/services.ts'
 import { STACK_ROUTES } from '../../../../../protocol/api/stacks.ts'
-import { APP_ROUTES, DATA_ROUTES, LOG_ROUTES, UPLOAD_ROUTES, USAGE_ROUTES } from '../../../../../protocol/index.ts'
+import {
+  ALERT_ROUTES,
+  APP_ROUTES,
+  DATA_ROUTES,
+  LOG_ROUTES,
+  UPLOAD_ROUTES,
+  USAGE_ROUTES,
+} from '../../../../../protocol/index.ts'
 
 /** Routes that the fake does not implement, because they are tested against real daemons. They return `not-found`. */
 export const UNFAKED_ROUTES = {
