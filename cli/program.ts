@@ -64,7 +64,7 @@ const BY_NAME: ReadonlyMap<string, Spec | Group> = new Map([...COMMANDS, ...GROU
 /** All commands, grouped under their headings for --help, the man page and the reference. */
 export const SECTIONS: readonly Section[] = HEADINGS.map(({ heading, names }) => ({
   heading,
-  entries: names.flatMap(name => BY_NAME.get(name) ?? []),
+  entries: names.map(name => BY_NAME.get(name)!),
 }))
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {

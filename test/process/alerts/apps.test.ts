@@ -148,8 +148,8 @@ describe.skipIf(lacks(...MOUNTS, 'restic', CADDY, 'openssl'))('alerts about apps
     expect(doctor.stdout).toContain('a disk of n1 is nearly full')
     expect((await ctl('alerts')).stdout).toContain('problem  job backup of db in web has failed')
     const { body } = await fetchFrom(hosts[0].socket, '/metrics')
-    expect(body).toMatch(/^fleet_alert\S*\{.*kind="job-failing".*app="db".*\} 1$/m)
-    expect(body).toMatch(/^fleet_alert\S*\{.*kind="rollback".*app="shop".*\} 1$/m)
+    expect(body).toMatch(/^fleet_alerts\{.*kind="job-failing".*app="db".*\} 1$/m)
+    expect(body).toMatch(/^fleet_alerts\{.*kind="rollback".*app="shop".*\} 1$/m)
   })
 
   test('each is reported again when it is over, although the receiver fails at first', async () => {
@@ -195,7 +195,6 @@ describe.skipIf(lacks(...MOUNTS, 'restic', CADDY, 'openssl'))('alerts about apps
     expect(everything).not.toContain(PASSWORD)
     for (const { token } of receivers) expect(everything + hosts.map(host => host.log()).join('')).not.toContain(token)
     expect(changesAt(filtered).map(({ kind }) => kind)).toEqual(['disk', 'disk'])
-    if (process.env.SHOW) console.log(receivers[1]!.messages.map(({ text }) => text).join('\n=====\n'))
   })
 
   test('a removed target gets nothing, and one whose webhook was deleted fails its test', async () => {

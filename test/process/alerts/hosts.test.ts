@@ -83,5 +83,4 @@ test('the hosts that return say that it is over, and repeat nothing', async () =
   const firing = changesAt(receiver).flatMap(({ status, kind }) => (status === 'firing' ? kind : []))
   expect(firing.sort()).toEqual(['app-failing', 'failover', 'host-down', 'host-down', 'job-failing', 'quorum-lost'])
   expect((await targetAt(hosts[0])).problem).toBeNull()
-  if (process.env.SHOW) console.log(receiver.messages.map(({ text }) => text).join('\n=====\n'))
 })
