@@ -17,6 +17,8 @@ export const CLAIMS: Readonly<Record<string, readonly string[]>> = {
   'a private address': ['netns/private-network/stacks.test.ts'],
   'a domain with HTTPS': ['netns/domains/acme.test.ts', 'process/deploy/ingress.long.ts'],
   'with no outage': ['process/deploy/start-first.test.ts'],
+  'restarts an app that hangs': ['process/placement/healing.test.ts'],
+  'what it cannot repair': ['process/alerts/apps.test.ts', 'process/alerts/hosts.test.ts'],
   'takes a Compose file as it is': ['netns/compose/shop.test.ts'],
   'from a bare host to HTTPS': ['packaging/compose-guide.long.ts'],
   "runs Serf's handlers and clients": ['docs/from-serf.long.ts', 'process/serf-program.test.ts'],
