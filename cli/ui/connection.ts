@@ -1,8 +1,11 @@
 import { type FleetError, toFleetError } from '../../protocol/errors.ts'
 import type { ApiClient } from '../connection/client.ts'
 
-/** How long requests fail at once after the daemon was lost. Otherwise each poll of the page would start ssh anew. */
-const RETRY_AFTER_MS = 5_000
+/**
+ * How long requests fail at once after the daemon was lost. It doubles with each attempt. Otherwise each poll of the page
+ * would start ssh anew.
+ */
+const RETRY_AFTER_MS = { first: 2_000, most: 30_000 }
 
 type Closable = ApiClient & { close?(): Promise<void> }
 
@@ -18,7 +21,7 @@ export function reconnecting(
   warn: (text: string) => void,
 ): ApiClient & AsyncDisposable {
   let client = first
-  let outage: { readonly error: FleetError; readonly retryAt: number } | undefined
+  let outage: { readonly error: FleetError; readonly waitMs: number; readonly retryAt: number } | undefined
   let isClosed = false
   let checking: Promise<void> | undefined
 
@@ -27,7 +30,8 @@ export function reconnecting(
     const error = await client.call('GET /v1/info').then(() => undefined, toFleetError)
     if (isClosed) return
     if (error !== undefined && outage === undefined) warn(`${error.message}; trying again while the page is open`)
-    outage = error && { error, retryAt: performance.now() + RETRY_AFTER_MS }
+    const waitMs = outage === undefined ? RETRY_AFTER_MS.first : Math.min(2 * outage.waitMs, RETRY_AFTER_MS.most)
+    outage = error && { error, waitMs, retryAt: performance.now() + waitMs }
     if (error !== undefined) await client.close?.()
   }
   const startCheck = (): Promise<void> => (checking ??= check().finally(() => (checking = undefined)))

@@ -2,7 +2,7 @@
 // so whatever the apps and members show is added unless an alert already says it.
 import type { Alert, AlertKind } from '../../../../protocol/alerts.ts'
 import { describeSnapshots } from '../../../../protocol/api/snapshot-status.ts'
-import type { AppView, MemberView } from '../../../../protocol/index.ts'
+import type { AppView, MemberView, PromisesView } from '../../../../protocol/index.ts'
 import { obstaclesOf } from '../../../../protocol/rollouts/diagnosis.ts'
 import { instancesOf, isRollingOut } from './apps.ts'
 import { compare, conditionOf, type Fleet } from './fleet.ts'
@@ -15,6 +15,8 @@ export interface Trouble extends Pick<Alert, 'severity' | 'group' | 'app' | 'sum
   readonly remedy?: string | undefined
   readonly command?: string | undefined
   readonly since?: number
+  /** The member whose view says more. */
+  readonly node?: string
 }
 
 export interface AppList {
@@ -26,13 +28,19 @@ export interface AppList {
 const NAMED_HOSTS = 3
 
 /** Lists the troubles, worst first. */
-export function troublesOf(fleet: Fleet, { apps, unknown }: AppList, alerts: readonly Alert[]): Trouble[] {
+export function troublesOf(
+  fleet: Fleet,
+  { apps, unknown }: AppList,
+  alerts: readonly Alert[],
+  promises: PromisesView['promises'] = [],
+): Trouble[] {
   const keyOf = ({ kind, group, app }: Trouble): string => `${kind} ${group} ${app}`
   const alerted = new Set(alerts.map(keyOf))
   const seen = [
     ...unknown.map(unreadGroup),
     ...apps.flatMap(app => appTroubles(fleet, app)),
     ...hostTroubles(fleet),
+    ...promiseTroubles(fleet, promises),
   ].filter(trouble => !alerted.has(keyOf(trouble)))
   // The alert about a certificate names no app, so the app's own account of it is the better one.
   const isRepeat = ({ kind, group }: Alert): boolean =>
@@ -112,6 +120,19 @@ function hostTroubles(fleet: Fleet): Trouble[] {
     ...byGroup(down, 'host-down', 'is down', 'are down'),
     ...byGroup(failing, undefined, 'fails a check', 'fail a check'),
   ]
+}
+
+/** One trouble for each promise that is broken, which names its first host. */
+function promiseTroubles(fleet: Fleet, promises: PromisesView['promises']): Trouble[] {
+  const broken = promises.filter(({ state }) => state === 'broken')
+  return [...Map.groupBy(broken, ({ promise }) => promise)].map(([promise, [first, ...others]]) => ({
+    kind: undefined,
+    severity: 'problem',
+    group: fleet.members.get(first!.node)?.group ?? '',
+    node: first!.node,
+    summary: `promise ${promise} is broken on ${first!.nodeName}${others.length === 0 ? '' : ` and ${numberOf(others.length)} more`}`,
+    cause: first!.reason,
+  }))
 }
 
 export const isAbout = (trouble: Trouble, { app, group }: Pick<AppView, 'app' | 'group'>): boolean =>

@@ -136,6 +136,7 @@ describeInBrowser('web UI in a browser', () => {
     visit('', async page => {
       const first = page.locator('.troubles li').first()
       expect(await first.textContent()).toMatch(/app in edge fails on 3 of \d+ hosts.*edge-22: .*connection refused/)
+      await page.getByText('promise orders is broken on store-2').waitFor({ state: 'attached' })
       expect(await page.locator('h2').allTextContents()).toEqual(['Group edge', 'Group store', 'Group web'])
       const links = await page.locator('.apps td a').evaluateAll(all => all.map(each => each.getAttribute('href')))
       expect(links).toEqual(Array(3).fill('https://app.example.com'))

@@ -161,7 +161,7 @@ export function simulatedAppHandlers(fake: Fake): Partial<ApiHandlers> {
         }),
       )
       for (const each of updates) await update(each)
-      await update({ type: 'notice', node: null, message: 'web-21 did not answer' })
+      if (params.app === 'app') await update({ type: 'notice', node: null, message: 'web-21 did not answer' })
       await pause(3_600_000, signal)
       return { hosts: hosts.length, answered: updates.length }
     },

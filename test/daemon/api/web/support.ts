@@ -126,6 +126,7 @@ export function showShop({ fake }: Served): void {
     host('test1', 'staging', 'fra-1', ['mailpit:1.27', 'shop-db:18']),
     host('test2', 'staging', 'fra-2', ['shop-worker:v42']),
   ]
+  fake.promises = []
   fake.push({ phase: 'done', permits: [] })
 }
 

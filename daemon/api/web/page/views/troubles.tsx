@@ -1,15 +1,16 @@
 import { useMemo, useRef } from 'preact/hooks'
 import type { Alert } from '../../../../../protocol/alerts.ts'
-import type { RolloutStatusView } from '../../../../../protocol/index.ts'
+import type { PromisesView, RolloutStatusView } from '../../../../../protocol/index.ts'
 import { type Fleet, TROUBLE } from '../fleet.ts'
 import { numberOf, printable, whenOf } from '../format.ts'
 import { useAnswer, valueIn } from '../live.ts'
 import { Mark } from '../parts.tsx'
 import { type AppList, type Trouble, troublesOf } from '../problems.ts'
-import { appLink, membersLink } from '../route.ts'
+import { appLink, memberLink, membersLink } from '../route.ts'
 
 /** Listing apps asks their hosts, so it is polled slowly. Their health comes with the stream of members. */
 const POLL_MS = 5_000
+const PROMISES_POLL_MS = 30_000
 /** How many troubles are shown before the rest are folded away, and how many of those unfold. */
 const SHOWN = 4
 const UNFOLDED = 200
@@ -32,12 +33,13 @@ export function useApps(
   const answer = useAnswer<AppList>(`v1/apps?${new URLSearchParams(only)}`, POLL_MS, { refreshOn })
   const query = new URLSearchParams(only && { group: only.group })
   const alerts = valueIn(useAnswer<{ alerts: Alert[] }>(`v1/alerts?${query}`, POLL_MS))?.alerts
+  const promises = valueIn(useAnswer<PromisesView>(only ? undefined : 'v1/promises', PROMISES_POLL_MS))?.promises
   const known = useRef<AppList | undefined>(undefined)
   known.current = valueIn(answer) ?? known.current
   const list = known.current
   const troubles = useMemo(
-    () => troublesOf(fleet, list ?? { apps: [], unknown: [] }, alerts ?? []),
-    [fleet, list, alerts],
+    () => troublesOf(fleet, list ?? { apps: [], unknown: [] }, alerts ?? [], promises),
+    [fleet, list, alerts, promises],
   )
   if (answer.state !== 'refused') return { list, troubles, problem: undefined }
   const cause = answer.code === 'not-found' ? 'the daemon is too old to list apps; upgrade it' : answer.reason
@@ -73,9 +75,12 @@ export function Troubles({ troubles, isLinked = false }: { troubles: readonly Tr
 }
 
 function Item({ trouble, isLinked }: { trouble: Trouble; isLinked: boolean }) {
-  const { kind, severity, group, app, cause, remedy, command, output, since } = trouble
+  const { kind, severity, group, app, node, cause, remedy, command, output, since } = trouble
   const summary = printable(trouble.summary)
-  const hostsLink = membersLink({ group, condition: kind === 'disk' || kind === 'certificate' ? '' : TROUBLE })
+  const hostsLink =
+    node !== undefined
+      ? memberLink(node)
+      : membersLink({ group, condition: kind === 'disk' || kind === 'certificate' ? '' : TROUBLE })
   return (
     <li class={`is-${severity}`}>
       <p>
