@@ -146,7 +146,7 @@ describeInBrowser('web UI in a browser', () => {
   test("the daemon's own page has no buttons for an app", () =>
     visit('#/apps/web/app', async page => {
       await page.getByText('This page is read-only').waitFor()
-      expect(await page.locator('main button').count()).toBe(0)
+      expect(await page.getByRole('button', { name: /Restart|Roll back|Scale|Stop/ }).count()).toBe(0)
     }))
 
   test("shows an app's logs as plain text, from all hosts or from one, and searches them", () =>

@@ -1,11 +1,13 @@
+import { useState } from 'preact/hooks'
 import type { AppHost, AppUsage, AppView, Placement, UsageView } from '../../../../../../protocol/index.ts'
 import type { Fleet } from '../../fleet.ts'
 import { ageOf, bytesOf, coresOf, numberOf, plural, printable, releaseOf } from '../../format.ts'
 import { appHealthOf, HEALTH_STYLES, healthParts } from '../../health.ts'
 import { Bar, HealthWord, Legend, Section, Table } from '../../parts.tsx'
-import { memberLink, membersLink } from '../../route.ts'
+import { memberLink } from '../../route.ts'
 
-const SHOWN = 20
+/** How many hosts are shown at first, and how many more with each press of the button. */
+const SHOWN = { first: 10, more: 50 }
 /** With more hosts than this, a bar sums them up. */
 const FEW_HOSTS = 5
 
@@ -20,10 +22,11 @@ const COLUMNS = [
 /** The hosts of an app, worst first, with what it uses on each. */
 export function Instances({ fleet, app, usage }: { fleet: Fleet; app: AppView; usage: UsageView | undefined }) {
   const { hosts, placement, group } = app
+  const [most, setMost] = useState(SHOWN.first)
   const healths = new Map(hosts.map(host => [host, appHealthOf(fleet, app, host)]))
   const rank = (host: AppHost): number =>
     HEALTH_STYLES[healths.get(host)!].kind === 'bad' ? 0 : host.problem === null ? 2 : 1
-  const shown = hosts.toSorted((a, b) => rank(a) - rank(b)).slice(0, SHOWN)
+  const shown = hosts.toSorted((a, b) => rank(a) - rank(b)).slice(0, most)
   const parts = healthParts([...healths.values()])
   return (
     <Section title="Instances" aside={placement && <span class="quiet payload">{placementText(placement)}</span>}>
@@ -58,10 +61,10 @@ export function Instances({ fleet, app, usage }: { fleet: Fleet; app: AppView; u
           ))}
         </Table>
       )}
-      {hosts.length > SHOWN && (
-        <p class="quiet">
-          and {numberOf(hosts.length - SHOWN)} more among <a href={membersLink({ group })}>the hosts of {group}</a>
-        </p>
+      {hosts.length > most && (
+        <button type="button" onClick={() => setMost(most + SHOWN.more)}>
+          Show more of the {numberOf(hosts.length)} hosts
+        </button>
       )}
     </Section>
   )

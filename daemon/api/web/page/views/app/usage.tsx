@@ -98,7 +98,7 @@ function Plot({ measure: { title, field, least, format, current }, hosts }: { me
       </figcaption>
       <small class="between quiet">
         <span>{format(ceiling)}</span>
-        {hosts.length > 1 && <span>all hosts</span>}
+        {hosts.length > 1 && <span>{hosts.length} hosts</span>}
       </small>
       <svg
         viewBox={`0 0 ${PLOT.width} ${PLOT.height}`}
