@@ -6,7 +6,7 @@ import {
   type Millis,
   type NodeId,
   type Plan,
-  parseWindow,
+  parseWindows,
   type RolloutDraft,
 } from '../../protocol/index.ts'
 import { windowWarnings } from '../../protocol/time/warnings.ts'
@@ -176,7 +176,7 @@ export function planFrom(
   const groupSize = members.filter(member => member.group === group && member.status !== 'left').length
   const known = new Map(members.map(member => [member.id, member]))
   const { window: texts, ...request } = options
-  const window = texts === undefined ? {} : { window: texts.map(parseWindow) }
+  const window = texts === undefined ? {} : { window: parseWindows(texts, now) }
   const plan = composePlan(
     {
       ...draft,

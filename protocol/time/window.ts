@@ -23,6 +23,14 @@ export function parseWindow(text: string): MaintenanceWindow {
   return window
 }
 
+/** Parses a new plan's windows. Throws `bad-input` if all are past, since that rollout would block its layer. */
+export function parseWindows(texts: readonly string[], now: Millis): MaintenanceWindow[] {
+  const windows = texts.map(parseWindow)
+  const state = windowsAt(windows, now)
+  if (state.open || state.opens !== null) return windows
+  throw new FleetError('bad-input', `window ${texts.join(', ')}: all of its times are past; change or remove it`)
+}
+
 /** Throws `bad-input` if the cron expression, zone or duration is invalid, or if the window never opens. */
 export function assertWindow(window: MaintenanceWindow): void {
   const invalid = (why: string): FleetError =>

@@ -8,6 +8,12 @@ const NO_TTY: Flag = {
   help: 'do not allocate a terminal for the command, even in an interactive session',
 }
 
+/** So that `exec -it` works as it does with docker. */
+const FROM_DOCKER: readonly Flag[] = [
+  { flags: '-i, --interactive', help: 'not needed: input is always passed on' },
+  { flags: '-t, --terminal', help: 'not needed: an interactive session gets a terminal' },
+]
+
 const ORDER: readonly Flag[] = [
   { flags: '--node <node>', help: 'the host to run the command on (default: a healthy host)' },
   { flags: '--sign <file>', help: 'save the signed command for other operators to approve, instead of running it' },
@@ -41,7 +47,7 @@ export const JOBS: readonly Spec[] = [
   {
     usage: 'exec [app] [command...]',
     summary: "Run a command in an app's running instance",
-    flags: [GROUP, ENV, NO_TTY, ...ORDER],
+    flags: [GROUP, ENV, NO_TTY, ...ORDER, ...FROM_DOCKER],
     example: `fleetctl exec shop -- sh
     opens a shell in the running container, or beside the running program; exits with the command's code`,
     load: async () => forApp(withEnv((await import('./run.ts')).oneOffCommand('exec'))),

@@ -153,7 +153,7 @@ test.concurrent("exec has the running program's user, variables, directory, netw
       at=/proc/$pid; grep -E '^(Uid|Gid|Groups|NoNewPrivs|CapEff)' $at/status; readlink $at/cwd $at/ns/net; cat $at/cgroup
       tr '\\0' '\\n' < $at/environ | grep -Ev '^(FLEET_TASK|FLEET_RUN|PWD|SHLVL|_)=' | sort; echo ---
     done; exit 9`
-  const { code, stdout } = await relay.ctl('exec', 'shop', '--', 'sh', '-c', describe)
+  const { code, stdout } = await relay.ctl('exec', '-it', 'shop', '--', 'sh', '-c', describe)
   const [own, program] = stdout.split('---\n')
   expect(code).toBe(9)
   expect(own).toContain(`SHOP_TOKEN=${SECRET}`)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseWindow } from '../../../protocol/index.ts'
+import { millis, parseWindow, parseWindows } from '../../../protocol/index.ts'
 import { scheduleWarnings, windowWarnings } from '../../../protocol/time/warnings.ts'
 
 const NOW = Date.parse('2027-01-08T12:00Z')
@@ -49,4 +49,10 @@ test('checks a maintenance window in the same way', () => {
     expect.stringMatching(/^the window's schedule .* never comes again/),
     expect.stringMatching(/^the window's timezone BST is read as Asia\/Dhaka/),
   ])
+})
+
+test('refuses the windows of a plan only if none opens again', () => {
+  const past = '0 0 2 * * * 2026/3h'
+  expect(() => parseWindows([past], millis(NOW))).toThrow('all of its times are past')
+  expect(parseWindows([past, '0 2 * * */3h'], millis(NOW))).toHaveLength(2)
 })
