@@ -6,9 +6,11 @@ import {
   type NodeId,
   PRE_DEPLOY,
   type Random,
+  type RunResult,
   toFleetError,
 } from '../../../protocol/index.ts'
 import {
+  type ActionOf,
   type AppState,
   appState,
   createJobScheduler,
@@ -66,7 +68,7 @@ function declined(cause: DeclineCause, app: string, job: string): FleetError {
 }
 
 export function createAppJobs(init: AppJobsInit): AppJobs {
-  const { node, layer, tasks, propose, note, clock, random, log } = init
+  const { node, layer, tasks, clock, random, log } = init
   const started = new Map(tasks.takeRecovered().map(task => [task.run.id, task]))
   const manual = new Map<number, ManualRun>()
   const machine = createJobScheduler({ node, layer, random, runs: [...started.values()].map(({ run }) => run) })
@@ -78,15 +80,12 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
     for (const effect of machine.step(clock.now(), next)) perform(effect)
   }
 
-  async function awaitEnd({ run: { job, due, id }, result: ended }: JobTask): Promise<JobInput | undefined> {
+  async function awaitEnd({ run, result: ended }: JobTask): Promise<JobInput | undefined> {
     const result = await unlessAborted(ended, signal)
     if (result === undefined) return undefined
-    await manual.get(id)?.end(result)
-    const text = `${job} of ${layer} ${describeResult(result)}`
-    log[hasSucceeded(result) ? 'info' : 'warn']({ job, ...result, event: 'job-ended' }, text)
-    // Audit only pre-deploy commands, because scheduled jobs would crowd everything else out of the audit log.
-    if (job === PRE_DEPLOY) note({ kind: 'run', subject: layer, text, detail: { layer, generation: `${due}` } })
-    return { type: 'ended', id, result }
+    await manual.get(run.id)?.end(result)
+    reportEnd(init, run, result)
+    return { type: 'ended', id: run.id, result }
   }
 
   function perform(effect: JobEffect): void {
@@ -94,18 +93,11 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
       case 'wakeAt':
         return timer.set(effect.at)
       case 'propose':
-        return spawn(async () => {
-          const { action } = effect
-          const isEarly = (): boolean => action.type === 'claim' && action.due > clock.now()
-          if (action.job !== PRE_DEPLOY && (!(await clock.confirm()) || isEarly()))
-            return { type: 'answered', action, app: null }
-          const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => propose(action, limit)).catch(
-            () => undefined,
-          )
-          if (outcome?.type === 'refused') log.debug({ job: action.job }, `${action.type}: ${outcome.refusal.reason}`)
-          const app = outcome === undefined || outcome.type === 'no-quorum' ? null : appState(outcome.value, layer)
-          return { type: 'answered', action, app }
-        })
+        return spawn(async () => ({
+          type: 'answered',
+          action: effect.action,
+          app: await ask(init, effect.action, signal),
+        }))
       case 'start':
         return spawn(async () => {
           const { image, run } = effect
@@ -154,4 +146,24 @@ export function createAppJobs(init: AppJobsInit): AppJobs {
       return stop()
     },
   }
+}
+
+/** Proposes an action. Returns the app's state according to a quorum, or null if none answered. */
+async function ask(
+  { layer, propose, clock, log }: AppJobsInit,
+  action: ActionOf<'claim' | 'finish'>,
+  signal: AbortSignal,
+): Promise<AppState | null> {
+  const isEarly = (): boolean => action.type === 'claim' && action.due > clock.now()
+  if (action.job !== PRE_DEPLOY && (!(await clock.confirm()) || isEarly())) return null
+  const outcome = await withDeadline(signal, PROPOSE_TIMEOUT_MS, limit => propose(action, limit)).catch(() => undefined)
+  if (outcome?.type === 'refused') log.debug({ job: action.job }, `${action.type}: ${outcome.refusal.reason}`)
+  return outcome === undefined || outcome.type === 'no-quorum' ? null : appState(outcome.value, layer)
+}
+
+function reportEnd({ layer, note, log }: AppJobsInit, { job, due }: JobTask['run'], result: RunResult): void {
+  const text = `${job} of ${layer} ${describeResult(result)}`
+  log[hasSucceeded(result) ? 'info' : 'warn']({ job, ...result, event: 'job-ended' }, text)
+  // Scheduled jobs would crowd everything else out of the audit log.
+  if (job === PRE_DEPLOY) note({ kind: 'run', subject: layer, text, detail: { layer, generation: `${due}` } })
 }
