@@ -26,7 +26,10 @@ const WORKER_USER = IS_ROOT ? { user: 60_002 } : {}
 
 /** Appends to a file that only its owner can read or write, so the program fails if it gets another user. */
 const KEEPS_DATA = 'umask 077; echo "$$ $(id -u) $(cat version) $PASSWORD" >> "$FLEET_DATA/starts" && exec sleep 3600'
-const JOBS = { report: { command: 'echo reporting', schedule: '*/5 * * * * *' } }
+const JOBS = {
+  report: { command: 'echo reporting', schedule: '*/5 * * * * *' },
+  misleading: { command: 'true', schedule: '0 0 3 * * * 2020', timezone: 'BST' },
+}
 
 const APPS = {
   db: {
@@ -233,6 +236,17 @@ test('a mixed fleet scales, and runs jobs and one-off commands on old and new ho
   expect(placement.hosts).toContain(onOld.name)
   expect((await oldCtl(old).run('run', 'db', '--', 'printenv', 'PASSWORD')).stdout).toBe(`${SECRET}\n`)
   expect((await newCtl(upgraded).run('run', 'worker', '--', 'cat', 'version')).stdout).toBe('2')
+})
+
+test('exec works through an old daemon, but not on one, and jobs run waits for the voters to be upgraded', async () => {
+  const [upgraded, old] = hosts
+  const tooOld = (words: string) => ({ code: 5, stdout: '', stderr: expect.stringContaining(`too old ${words}`) })
+  expect((await newCtl(old).run('exec', 'db', '--', 'printenv', 'PASSWORD')).stdout).toBe(`${SECRET}\n`)
+  expect(await newCtl(upgraded).run('exec', 'worker', '--', 'cat', 'version')).toMatchObject(tooOld('for this command'))
+  expect(await newCtl(upgraded).run('jobs', 'run', 'db', 'report')).toMatchObject(tooOld('to run a job on request'))
+
+  await succeeds(newCtl(upgraded), 'exec', 'db', '--sign', 'exec.order', '--', 'cat', 'version')
+  expect(await oldCtl(old).run('run', '--approve', 'exec.order')).toMatchObject({ code: 2, stdout: '' })
 })
 
 const READS = [

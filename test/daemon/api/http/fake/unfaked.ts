@@ -1,4 +1,3 @@
-import { ALERT_ROUTES } from '../../../../../protocol/api/alerts.ts'
 import { INVITE_ROUTES } from '../../../../../protocol/api/invites.ts'
 import { JOB_ROUTES } from '../../../../../protocol/api/jobs.ts'
 import { SECRET_ROUTES } from '../../../../../protocol/api/secrets.ts'
