@@ -40,6 +40,9 @@ export const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'startin
 export const failingLayers = ({ layers, health }: Pick<ListedMember, 'layers' | 'health'>): string[] =>
   layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
 
+export const stoppedLayers = ({ layers }: Pick<ListedMember, 'layers'>): string[] =>
+  layers.filter(({ completed }) => completed === 'stopped').map(({ layer }) => layer)
+
 /** Yields the chain of hosts that `node` replaced, newest first, as far back as the member list records it. */
 export function* predecessors(
   node: NodeId,

@@ -1,5 +1,6 @@
 import {
   type Authority,
+  type Digest,
   FleetError,
   isProtected,
   type MemberView,
@@ -112,6 +113,8 @@ export interface PlanScope
   readonly forceIfDenied?: boolean
   /** Set when returning to an earlier image, so that its pre-deploy command is not run again. */
   readonly goesBack?: boolean
+  /** The release that the command took for the app's current one. The plan is refused if that has changed. */
+  readonly basedOn?: Digest | undefined
   /** The generation that is aborted when this plan starts. */
   readonly supersedes?: number | undefined
 }
@@ -166,6 +169,8 @@ export function planFrom(
 ): Omit<Drafted, 'redraft'> {
   const { hosts, rosterOnly, forceIfDenied, purpose, onFailure, defaultFailover, restores } = scope
   const { group, allowDataLoss } = options
+  if (scope.basedOn !== undefined && whole.previous !== scope.basedOn)
+    throw new FleetError('conflict', `${options.layer} has got another release since this command began; try again`)
   const draft: RolloutDraft = {
     ...whole,
     ...(hosts !== undefined && { roster: whole.roster.filter(({ node }) => hosts.includes(node)) }),

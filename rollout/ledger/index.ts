@@ -3,7 +3,7 @@
 // apps/ and single-rollout/. New rules go into apps/. single-rollout/ is frozen, and so are the rules/ that both share.
 
 export { disrupts, overAppBudget } from './apps/budget.ts'
-export { completed, endOf, isStopped } from './apps/history.ts'
+export { completed, endOf, isStopped, isStoppedOrStopping } from './apps/history.ts'
 export { isMoveUnderWay, outcomeOfMove, planOfMove } from './apps/moves.ts'
 export { placementAfter } from './apps/progress.ts'
 export { jobOf, preDeployOf } from './apps/runs.ts'

@@ -32,12 +32,14 @@ export function startTimeOf({ history, target }: App, plans: PlanLookup | undefi
 export function conditionOf(app: App, member: ListedMember | undefined): Condition {
   const own = member?.layers.find(({ layer, digest }) => layer === app.layer && digest !== null)
   const isUpdating = own !== undefined && (own.state === 'verifying' || GOING_DOWN.includes(own.state))
-  if (member?.status === 'alive' && own?.health === 'passing' && !isUpdating) return 'serving'
+  // A host that has missed the app's start still reports the stop as healthy.
+  const [health, completed] = own?.completed === 'stopped' ? ['failing'] : [own?.health, own?.completed]
+  if (member?.status === 'alive' && health === 'passing' && !isUpdating) return 'serving'
   const hasHotfix = member?.taint?.includes('hotfix') === true
-  if (!isOver(app.phase) || own?.completed !== undefined || hasHotfix || member?.drained != null) return 'excused'
+  if (!isOver(app.phase) || completed !== undefined || hasHotfix || member?.drained != null) return 'excused'
   if (member?.status === 'failed') return 'down'
   if (isUpdating) return 'excused'
-  return member?.status === 'alive' && own?.health === 'failing' ? 'failing' : 'unknown'
+  return member?.status === 'alive' && health === 'failing' ? 'failing' : 'unknown'
 }
 
 /** Adds one look to the records of an app's replicas. A pinned or stopped app has none. */

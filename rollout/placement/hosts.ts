@@ -71,7 +71,7 @@ export function replicaHosts(
       // would move away.
       const taken = assigned.has(node) ? layers.length : load
       const isUp = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
-      const isServing = isUp && !replacing.has(node)
+      const isServing = isUp && !replacing.has(node) && (own.completed !== 'stopped' || isStopped(app))
       // Keep a stateful replica assigned to a host whose fleetd was downgraded. The replica still runs there and must
       // not also start elsewhere.
       const mayRun = capabilitiesOf(member).acceptsReleases || (isPinned(placement) && assigned.has(node))

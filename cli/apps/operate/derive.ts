@@ -79,12 +79,12 @@ export async function publishDerived(
   assertMayDeploy(authority, key.publicKey, use, context.keyFile)
   const isPublisher = authority.policy.publishers.includes(key.publicKey)
   const deployers = isPublisher ? await deployersOf(context, authority, base) : undefined
-  const added = use.secrets.filter(name => !Object.hasOwn(secretsOf(base.release), name))
-  const mayRead = (grant: Deployer): boolean => covers(grant, { ...use, secrets: added })
-  if (deployers !== undefined && added.length > 0 && !grantsOf(authority.policy, deployers).some(mayRead))
+  const renewed = use.secrets.filter(name => secretsOf(base.release)[name] !== secretsOf(release)[name])
+  const mayRead = (grant: Deployer): boolean => covers(grant, { ...use, secrets: renewed })
+  if (deployers !== undefined && renewed.length > 0 && !grantsOf(authority.policy, deployers).some(mayRead))
     throw new FleetError(
       'refused',
-      `cannot give ${app} the secret ${added.map(secretTitle).join(', ')}: the deployer key that chose its program may not use it; extend that key's grant, or deploy the app`,
+      `cannot give ${app} the new value of ${renewed.map(secretTitle).join(', ')}: the deployer key that chose its program may not use it; extend that key's grant, or deploy the app`,
     )
   const signed = isPublisher ? { ...derived, release: withDeployers(release, deployers) } : derived
   await publish(context, signer, { fields: base, stored: digestOf(base) }, signed)

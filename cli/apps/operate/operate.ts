@@ -92,6 +92,7 @@ export async function restart(
       group,
       layer: name,
       image: target.digest,
+      basedOn: target.digest,
       action: 'restart',
       purpose: 'restart',
       rosterOnly: true,

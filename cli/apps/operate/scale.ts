@@ -67,6 +67,7 @@ export async function scale(
     group,
     layer: name,
     image: target.digest,
+    basedOn: target.digest,
     placement,
     ...(app.placement === undefined && { defaultFailover: true }),
     forceIfDenied: true,

@@ -1,5 +1,5 @@
 // Works out what `stop` and `start` roll out for one app.
-import { type AppView, capabilitiesOfMembers, FleetError, stoppedIn } from '../../../protocol/index.ts'
+import { type AppView, capabilitiesOfMembers, FleetError, isStop, stoppedIn } from '../../../protocol/index.ts'
 import type { Context } from '../../context.ts'
 import type { Signer } from '../../trust/signer.ts'
 import { listed, warn } from '../deploy/preflight.ts'
@@ -24,7 +24,8 @@ export async function prepareStop(context: Context, signer: Signer, app: AppView
 /** Returns undefined if the app is not stopped. */
 export async function prepareStart(context: Context, signer: Signer, app: AppView): Promise<Switch | undefined> {
   const base = await requireRelease(context, app, 'start')
-  if (stoppedIn(base) === undefined) return isSettled(app) ? undefined : { action: 'start', app, manifest: base }
+  if (stoppedIn(base) === undefined)
+    return isSettled(app) || !isStop(app.rollout!.image.version) ? undefined : { action: 'start', app, manifest: base }
   await warnOfOldSecrets(context, app, base)
   const manifest =
     (await originalOf(context, base)) ??

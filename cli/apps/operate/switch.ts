@@ -90,6 +90,7 @@ async function rolloutOf(
     group: app.group,
     layer: app.app,
     image: digestOf(manifest),
+    basedOn: settledTarget(app)?.digest,
     // As in a restart, no preDeploy command runs, and the settings of the last deploy stay in force afterwards.
     purpose: 'restart',
     forceIfDenied: true,

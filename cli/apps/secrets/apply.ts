@@ -30,7 +30,9 @@ interface Selection {
 export async function apply(context: Context, name: string | undefined, options: Options): Promise<number> {
   const { stack: _, all: _all, dryRun, ...flags } = options
   const { group, apps, secret } = await select(context, name, options)
-  const outdated = await findOutdated(context, group, apps, secret === undefined ? undefined : [secret])
+  const among = (some: readonly AppView[]): Promise<OutdatedApp[]> =>
+    findOutdated(context, group, some, secret === undefined ? undefined : [secret])
+  const outdated = await among(apps)
   const summary = outdated.map(({ app, secrets }) => ({
     app: app.app,
     secrets: secrets.map(each => secretTitle(each.name)),
@@ -45,12 +47,6 @@ export async function apply(context: Context, name: string | undefined, options:
     )
     return 0
   }
-  // This refuses a value whose signer has been removed, as a deploy does.
-  await secretVersions(
-    context,
-    group,
-    outdated.flatMap(({ secrets }) => secrets.map(each => each.name)),
-  )
   // The apps of a stack change together.
   const batches = [...Map.groupBy(outdated, ({ app }) => app.stack?.name ?? app).values()]
   if (flags.sign !== undefined && outdated.length > 1)
@@ -61,7 +57,11 @@ export async function apply(context: Context, name: string | undefined, options:
   let done = 0
   try {
     for (const batch of batches) {
-      const code = await applyTo(context, batch, apps, flags)
+      // The earlier batches may have taken minutes, in which somebody may have deployed or stopped these apps.
+      const current = done === 0 ? apps : await appsOfGroup(context, group)
+      const due =
+        done === 0 ? batch : await among(current.filter(({ app }) => batch.some(each => each.app.app === app)))
+      const code = due.length === 0 ? 0 : await applyTo(context, due, current, flags)
       if (code !== 0) return code
       done++
     }
@@ -117,6 +117,9 @@ async function applyTo(
   flags: RolloutStartOptions,
 ): Promise<number> {
   const { app } = batch[0]!
+  const names = batch.flatMap(({ secrets }) => secrets.map(each => each.name))
+  // This refuses a value whose signer has been removed, as a deploy does.
+  await secretVersions(context, app.group, names)
   if (batch.length === 1) {
     const signer = await signerFor(context, app)
     return switchApp(context, signer, await prepareUpdate(context, signer, batch[0]!), flags)

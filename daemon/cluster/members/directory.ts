@@ -8,7 +8,7 @@ import {
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
-import { failingLayers, type UnavailableMember } from '../../../rollout/index.ts'
+import { failingLayers, stoppedLayers, type UnavailableMember } from '../../../rollout/index.ts'
 import { MemberIndex } from './member-index.ts'
 import type { Members } from './members.ts'
 
@@ -47,6 +47,14 @@ export interface MemberDirectory
 }
 
 export type MemberLookup = Pick<MemberDirectory, 'all' | 'find'>
+
+/** The layers that fail on a member, and those that are stopped there although they run on `asker`. */
+const idleLayers = (member: MemberSnapshot, asker: MemberSnapshot | undefined): string[] => [
+  ...failingLayers(member),
+  ...stoppedLayers(member).filter(name =>
+    asker?.layers.some(each => each.layer === name && each.completed !== 'stopped'),
+  ),
+]
 
 /** Whether this node has heard of no other member since it started. Devices that it only remembers do not count. */
 export const isAlone = (directory: MemberDirectory, self: NodeId): boolean =>
@@ -94,7 +102,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const exempt = self === undefined ? [] : failingLayers(self)
       const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
       const isOut = (member: MemberSnapshot): boolean =>
-        (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
+        (member.drained !== null && member.id !== asker) || idleLayers(member, self).some(counts)
       return downOr(group, isOut)
     },
     notServingByApp(group, asker) {
@@ -103,7 +111,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       return roster.notServing(group, asker).map(({ node, zone }) => {
         const member = roster.find(node)!
         const isOut = !isReachable(member) || member.drained !== null
-        const apps = isOut ? member.layers.map(({ layer }) => layer) : failingLayers(member)
+        const apps = isOut ? member.layers.map(({ layer }) => layer) : idleLayers(member, self)
         return { node, zone, apps: apps.filter(layer => !exempt.includes(layer)) }
       })
     },

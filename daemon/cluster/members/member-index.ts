@@ -1,11 +1,14 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
-import { failingLayers } from '../../../rollout/index.ts'
+import { failingLayers, stoppedLayers } from '../../../rollout/index.ts'
 
 const NONE: readonly never[] = []
 
 const isImpaired = (member: MemberSnapshot): boolean =>
-  member.status === 'failed' || member.drained !== null || failingLayers(member).length > 0
+  member.status === 'failed' ||
+  member.drained !== null ||
+  failingLayers(member).length > 0 ||
+  stoppedLayers(member).length > 0
 
 /** Members by id. `list` returns the same array until a member changes, so callers may use it as a cache key. */
 class MemberSet {

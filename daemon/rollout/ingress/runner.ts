@@ -193,7 +193,9 @@ class Runner implements IngressRunner {
     const isAnswered = directory
       .inGroup(labels().group)
       .some(
-        host => isReachable(host) && host.layers.some(each => each.layer === ingress.app && each.health === 'passing'),
+        host =>
+          isReachable(host) &&
+          host.layers.some(each => each.layer === ingress.app && each.health === 'passing' && !each.completed),
       )
     // The route for the whole domain chooses its certificate.
     const byName = new Map(routes.toSorted((a, b) => b.path.length - a.path.length).map(route => [route.name, route]))

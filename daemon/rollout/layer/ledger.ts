@@ -1,10 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
-import { isStop, LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
+import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
 import {
   AGENT,
   appState,
   isLocalLedger,
   isLocalToken,
+  isStoppedOrStopping,
   type LedgerAction,
   type ReplacementEffect,
   type ReplacementInput,
@@ -74,8 +75,7 @@ export function createLayerLedger(
       const isIdle = driver.current().digest === undefined || driver.settings().completed === 'stopped'
       const servesNobody = failing || (mode === 'shared' && isIdle)
       // A stop is meant to leave no host serving.
-      const isStopping =
-        shared.value !== undefined && isStop(appState(shared.value, layer).history.at(-1)?.version ?? null)
+      const isStopping = shared.value !== undefined && isStoppedOrStopping(appState(shared.value, layer))
       const unavailable =
         servesNobody || isStopping ? [] : await init.members.unavailable(driver, mode !== 'exclusive', signal)
       if (unavailable === undefined) return { type: 'not-granted', refusal: 'no-quorum', reason: NO_MEMBER_LIST.reason }

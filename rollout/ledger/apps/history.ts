@@ -45,6 +45,9 @@ export function isStopped(app: App): boolean {
   return history.some(({ image, version }) => image === target?.image && isStop(version))
 }
 
+export const isStoppedOrStopping = (app: App): boolean =>
+  isForward(activePhase(app)) ? isStop(app.history.at(-1)!.version) : isStopped(app)
+
 /** Whether the app was undeployed, or has no release because its first rollout failed. */
 export function isGone({ phase, target, stopped, history }: App): boolean {
   if (!isOver(phase) || target?.hold != null) return false

@@ -168,6 +168,10 @@ test.skipIf(lacks('root'))(
     await outputOf(asDeployer('stop', 'ci'))
     for (const command of [['stop'], ['secret', 'apply']])
       expect(await refusalOf(asDeployer(...command, 'mail'))).toContain('may only deploy ci to web')
+
+    await succeeds('policy', 'edit', '--remove-deployer', publicKey)
+    await set('TOKEN', 'value-after-the-key')
+    expect(await refusalOf(ctl('secret', 'apply', 'ci'))).toContain('the deployer key that chose its program may not')
   },
 )
 

@@ -208,3 +208,9 @@ test('the ledger refuses a move that was decided before another failure was reco
   ledger.act({ ...late, to: [a], failedOn: { from: [], to: [a, b] } })
   expect(ledger.attempt(late)).toMatchObject({ refused: 'stale' })
 })
+
+test('a replica that has stayed stopped after the app was started is replaced', () => {
+  const app = fleet([a]).has(a, 'passing', { completed: 'stopped' })
+  expect(app.after(FAILOVER_MS + 500)).toEqual([a, b])
+  expect(app.serves(b).after(PROOF_MS + 500)).toEqual([b])
+})

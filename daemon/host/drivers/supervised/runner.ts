@@ -121,7 +121,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
   private async reserveNames(image: Digest, signal: AbortSignal): Promise<void> {
     const { workloads, init } = this
     const workload = workloads.desired(image)
-    await workloads.runtimes.verify(workload)
+    if (workload.run.stopped === undefined) await workloads.runtimes.verify(workload)
     const installed = [workloads.current(), workloads.pinned(image)]
     if (installed[0]?.runtime === workload.runtime)
       await workloads.runtimes.of(workload)?.verifyChange?.(installed[0], workload)
@@ -144,10 +144,14 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { workloads, context } = this
     const workload = workloads.desired(image)
     await this.reserveNames(image, signal)
-    await this.init.host.secrets.resolve(workload.secrets, signal)
-    await assertForwardsAreFree(expandRun(workload.run, await this.init.host.variables()), this.instances.current.run())
-    // fleetd 0.3 would run the saved settings without understanding them.
     const { usesFleetPort, order, network, stopped } = workload.run
+    // What a program would need in order to start must not keep it from being stopped.
+    if (stopped === undefined) {
+      await this.init.host.secrets.resolve(workload.secrets, signal)
+      const run = expandRun(workload.run, await this.init.host.variables())
+      await assertForwardsAreFree(run, this.instances.current.run())
+    }
+    // fleetd 0.3 would run the saved settings without understanding them.
     if ((usesFleetPort ?? order ?? network ?? stopped) !== undefined || settings.hasNewerOptions(workload.run))
       await this.init.host.forbidDowngrade?.()
     // The second instance of an earlier update may still be stopping, in the slot that is about to be filled.
@@ -382,6 +386,7 @@ export class SupervisedRunner implements DriverRunner, PerImageSettings {
       },
       oneOff: (runtime, ...rest) => workloads.runtimes.of({ runtime })!.oneOff(...rest),
       running: () => this.instances.serving.running(),
+      untilResumed: () => this.data.pause.ended,
       exec: (runtime, ...rest) => workloads.runtimes.of({ runtime })!.exec(...rest),
     }
   }

@@ -50,6 +50,8 @@ export interface TaskSource {
   oneOff(runtime: TaskRecord['runtime'], id: string, directory: string, isMain?: boolean): OneOff
   /** The instance that serves, if its program is running. */
   running(): ProgramInstance | undefined
+  /** Set while the app is paused for a snapshot. */
+  untilResumed(): Promise<void> | undefined
   exec(runtime: TaskRecord['runtime'], id: string, colour: Colour): OneOff
 }
 
@@ -143,6 +145,7 @@ export class Tasks {
 
   /** Like `attach`, but in the running instance, with the variables and secrets that it was started with. */
   async exec(image: Digest, command: string[], terminal: Terminal | undefined): Promise<Task & TaskStreams> {
+    await this.source.untilResumed()
     const running = this.source.running()
     if (running?.image !== image)
       throw new FleetError(

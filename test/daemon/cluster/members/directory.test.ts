@@ -51,3 +51,15 @@ test('does not count a failed member as down once a host in its group reuses its
   ])
   expect(directory.down('default').map(({ node }) => node)).toEqual(['id-of-b'])
 })
+
+test('a host that is still on a stop does not serve an app that runs on the asker', () => {
+  const app = (layer: string, completed?: 'stopped') => ({ layer, health: 'passing', completed })
+  const { directory } = directoryOf([
+    memberView('asker', { layers: [app('shop'), app('idle', 'stopped')] as never }),
+    memberView('behind', { layers: [app('shop', 'stopped')] as never }),
+    memberView('other', { layers: [app('idle', 'stopped'), app('blog', 'stopped')] as never }),
+  ])
+  expect(directory.notServingByApp('default', 'id-of-asker' as NodeId)).toMatchObject([
+    { node: 'id-of-behind', apps: ['shop'] },
+  ])
+})

@@ -15,7 +15,7 @@ beforeEach(() => {
 afterEach(() => place.close())
 
 /** Creates a task runner that runs commands as plain processes. `remove` fakes the removal of a task's container. */
-function tasksWith(remove: () => Promise<void>): Tasks {
+function tasksWith(remove: () => Promise<void>, more: object = {}): Tasks {
   const run = settings.runSchema.parse({ command: 'true', stopTimeout: '1h' })
   const slot = place.directory
   return new Tasks(
@@ -28,6 +28,7 @@ function tasksWith(remove: () => Promise<void>): Tasks {
         exitCause: async () => undefined,
         remove,
       }),
+      ...more,
     },
     quiet,
   )
@@ -49,6 +50,24 @@ test('reports a task as finished only after its container is removed', async () 
   expect(await task.result).toEqual({ outcome: 'exited', code: 0 })
   expect(remove).toHaveBeenCalledTimes(2)
   expect(records()).toEqual([])
+})
+
+test('a command in the running instance waits for the end of a pause', async () => {
+  const pause = Promise.withResolvers<void>()
+  const run = settings.runSchema.parse({ command: 'true' })
+  const invocation = vi.fn(async () => ({ command: ['true'], env: {} }))
+  const tasks = tasksWith(async () => undefined, {
+    running: () => ({ image: image('v1'), slot: place.directory, run, env: {}, colour: 'blue' }),
+    untilResumed: () => pause.promise,
+    exec: () => ({ invocation, exitCause: async () => undefined, remove: async () => undefined }),
+  })
+  const started = tasks.exec(image('v1'), ['true'], undefined)
+  await (await start(tasks, 'echo')).result
+  expect(invocation).not.toHaveBeenCalled()
+  pause.resolve()
+  const task = await started
+  for (const stream of [task.stdout, task.stderr]) stream.resume()
+  expect(await task.result).toEqual({ outcome: 'exited', code: 0 })
 })
 
 test('retries a failed container removal after a daemon restart', async () => {
