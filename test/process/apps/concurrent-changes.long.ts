@@ -1,5 +1,5 @@
-// Commands that roll out an app's own release again must not undo what somebody else does meanwhile.
-import { rmSync, writeFileSync } from 'node:fs'
+// Commands that roll out an app's own release again, after the app or its host has changed.
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -55,13 +55,14 @@ test('start leaves a running app alone after an aborted deploy', async () => {
 })
 
 test('stop works although the host could no longer start the app', async () => {
-  const source = join(box.dir, 'tool')
-  writeFileSync(source, '#!/bin/sh\necho "$$ v1" >>"$FLEET_DATA/starts"\nexec sleep 3600\n', { mode: 0o755 })
+  await ctl('tags', '--set', 'rack=r1')
   const [, directory] = deployOf(box, 'tool', 'v1')
-  const file = { name: 'tool', group: 'web', source: 'src', run: { command: [source] }, rollout: { minHealthy: '1s' } }
-  writeFileSync(join(directory!, 'deploy.yaml'), JSON.stringify(file))
+  const run = { command: ['sh', 'main.sh'], env: { RACK: '${FLEET_TAG_RACK}' } }
+  const file = { name: 'tool', group: 'web', source: 'src', interpolate: true, run, placement: { hosts: ['n0'] } }
+  writeFileSync(join(directory!, 'deploy.yaml'), JSON.stringify({ ...file, rollout: { minHealthy: '1s' } }))
   await ctl('deploy', directory!)
-  rmSync(source)
+  await ctl('tags', '--delete', 'rack')
   await ctl('stop', 'tool', '--detach')
-  await expect.poll(() => running(hosts, 'tool'), POLL).toEqual([])
+  await expect.poll(async () => (await appView(hosts[0], 'tool')).stopped, POLL).toBeDefined()
+  expect(running(hosts, 'tool')).toEqual([])
 })

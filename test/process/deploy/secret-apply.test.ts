@@ -150,6 +150,7 @@ test.skipIf(lacks('root'))(
       'TOKEN',
     )
     await expect.poll(async () => (await host.ctl('policy', 'show')).stdout, POLL).toContain(publicKey)
+    await set('TOKEN', 'value-good')
     await outputOf(asDeployer('deploy', write('ci', { secrets: ['TOKEN'], user: 'daemon' })))
     const uid = () => statSync(`/proc/${processesOf(host, 'ci').at(-1)}`).uid
     const own = uid()
