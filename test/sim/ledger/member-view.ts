@@ -12,7 +12,6 @@ import {
   type Requirements,
   type UnavailableMember,
 } from '../../../rollout/index.ts'
-import { failsInOutage } from './failing-app.ts'
 import { limitOf, memoryOf } from './memory.ts'
 import { portOf } from './ports.ts'
 import { DETECTION_MS } from './schedule.ts'
@@ -141,4 +140,13 @@ export function unavailableTo(world: World, host: Host, exclusive?: Layer): read
   if (world.broken === 'failing-uncounted') return directory.down('web')
   if (exclusive === undefined) return directory.notServingByApp('web', host.node)
   return directory.notServing('web', host.node, exclusive.isRelease ? exclusive.name : undefined)
+}
+
+const EXIT_LOOP_MS = { down: 600, period: 2_200 }
+
+function failsInOutage({ outage, now, all }: World, host: Host, app: string): boolean {
+  if (outage?.app.layer !== app || now >= outage.until) return false
+  if (outage.kind === 'exits-everywhere')
+    return (now + 700 * all.indexOf(host)) % EXIT_LOOP_MS.period < EXIT_LOOP_MS.down
+  return outage.kind === 'everywhere' || (outage.kind === 'on-one-host' && host === outage.host)
 }

@@ -26,7 +26,6 @@ import type {
 } from '../../../rollout/index.ts'
 import type { Progress } from '../../../rollout/ledger/state/state.ts'
 import type { Agenda } from '../heap.ts'
-import type { Outage } from './failing-app.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
@@ -462,4 +461,13 @@ export interface StackCheck {
   committed(value: LedgerValue): void
   /** Returns a violation if a deploy has not ended, or a host still runs a release that went back. */
   unsettled(): string | undefined
+}
+
+export interface Outage {
+  readonly app: App
+  readonly kind: 'on-one-host' | 'boot-loop' | 'everywhere' | 'exits-everywhere'
+  readonly host: Host
+  readonly until: number
+  /** The hosts that have had a replica since the outage began. */
+  readonly visited: Set<NodeId>
 }
