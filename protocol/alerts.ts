@@ -1,14 +1,10 @@
 // Alerts, the events that carry them, and the targets that they are sent to.
 import * as z from 'zod'
+import { ALERT_EVENT, RECEIPT_EVENT } from './alert-events.ts'
 import { openEnum } from './codec/newer.ts'
 import { FleetError } from './errors.ts'
 import { jobName } from './settings/jobs.ts'
 import { label, nodeId, time } from './statements/fields.ts'
-
-/** The user event that announces alerts. Older daemons pass it on, but run no handler for a name with an underscore. */
-export const ALERT_EVENT = '_alert'
-/** The user event that says that a target has received a message. */
-export const RECEIPT_EVENT = '_alert-sent'
 
 /** Keeps the API's clients from forging alerts. */
 export function assertNotReserved(eventName: string): void {

@@ -1,6 +1,7 @@
 // What any two nodes must agree on: ids, codec, signed statements, limits and API types. This folder imports no other
 // part of fleetd. Apart from tree/ and patterns/, which are not exported here, it does no I/O.
 
+export * from './alert-events.ts'
 export * from './alerts.ts'
 export * from './api/index.ts'
 export * from './audit/index.ts'

@@ -1,5 +1,6 @@
 // The commands for user events, queries and the daemon's live log, loaded on demand.
 
+import { describeAlertEvent } from '../../protocol/alert-events.ts'
 import type { EventView, LogLevel, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { isReachable } from '../../protocol/identity/member-status.ts'
@@ -109,7 +110,7 @@ const narrowEventLine = (cursor: string, time: string, rest: string): string =>
 const NO_PAYLOAD = '-'
 
 /** The payload as text if it is UTF-8, otherwise its length. */
-function payloadPreview({ payload }: EventView): string {
+function payloadPreview({ name, payload }: EventView): string {
   const bytes = Buffer.from(payload, 'base64url')
   if (bytes.byteLength === 0) return NO_PAYLOAD
   let text: string
@@ -118,7 +119,7 @@ function payloadPreview({ payload }: EventView): string {
   } catch {
     return `(${bytes.byteLength} bytes)`
   }
-  const shown = plain(text.trimEnd())
+  const shown = plain(describeAlertEvent(name, text) ?? text.trimEnd())
   return shown.length > MAX_PAYLOAD_CHARS ? `${shown.slice(0, MAX_PAYLOAD_CHARS)}… (${bytes.byteLength} bytes)` : shown
 }
 

@@ -69,6 +69,9 @@ const READING: Readonly<Record<string, Reading>> = {
   },
   ps: { args: of('ps'), json: ['instances[0].name'], table: true },
   status: { args: of('status'), json: ['apps'] },
+  alerts: { args: of('alerts'), json: ['alerts'] },
+  top: { args: of('top'), json: ['hosts[0].disks'] },
+  'notify list': { args: of('notify', 'list'), json: ['targets'] },
   jobs: { args: of('jobs', 'app', ...group), json: ['jobs'] },
   'data list': { args: of('data', 'list', 'app', ...group), json: ['repositories', 'kept'] },
   'secret list': { args: of('secret', 'list', ...group), json: ['secrets'] },
@@ -100,7 +103,7 @@ const READING: Readonly<Record<string, Reading>> = {
 
 /** The commands that this file does not run, because they change state or print output for parsing or copying. */
 const OTHERS =
-  'deploy scale move restart rollback undeploy logs run init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add add-host rm rm-host use|secret set import rm|data approve delete export import restore snapshot verify|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy scale move restart rollback undeploy logs run exec stop start ui init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add add-host rm rm-host use|secret set import apply rm|notify add test remove|data approve delete export import restore snapshot verify|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off readmit drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')

@@ -1,12 +1,15 @@
 import { useEffect, useState } from 'preact/hooks'
+import { describeAlertEvent } from '../../../../../protocol/alert-events.ts'
 import type { EventView } from '../../../../../protocol/index.ts'
-import { ageOf, payloadOf } from '../format.ts'
+import { ageOf, payloadOf, printable } from '../format.ts'
 import { follow, useNow } from '../live.ts'
 import { Table } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
 /** How many of the newest events are kept. */
 const KEPT = 200
+
+const summaryOf = (name: string, text: string): string => printable(describeAlertEvent(name, text) ?? text)
 
 /** Lists the user events that this node has delivered, newest first. */
 export function Events() {
@@ -50,7 +53,7 @@ export function Events() {
           {events.map(({ cursor, name, payload, author, authorName, at }) => (
             <tr key={cursor}>
               <th scope="row">{name}</th>
-              <td class="payload">{payloadOf(payload)}</td>
+              <td class="payload">{summaryOf(name, payloadOf(payload))}</td>
               <td>
                 <a href={memberLink(author)}>{authorName}</a>
               </td>
