@@ -10,6 +10,19 @@ export interface RequestHeader {
   readonly Seq: Seq
 }
 
+const utf8 = new TextDecoder()
+
+/** The library refuses the keys `constructor` and `prototype`, which are valid tags, so keys get a prefix meanwhile. */
+const keyDecoder = {
+  canBeCached: (): boolean => true,
+  decode: (bytes: Uint8Array, at: number, length: number): string => `:${utf8.decode(bytes.subarray(at, at + length))}`,
+}
+
+function unescapeKeys(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key.replace(/^:/, ''), unescapeKeys(each)]))
+}
+
 /**
  * Decodes one header or body, which must be a map. Strings are returned as bytes, because msgpack before 2013 has one
  * type for both; the schemas convert them. Throws `corrupt`.
@@ -17,7 +30,7 @@ export interface RequestHeader {
 export function decodeMap(bytes: Uint8Array): object {
   let value: unknown
   try {
-    value = msgpack.decode(bytes, { rawStrings: true, useBigInt64: true })
+    value = unescapeKeys(msgpack.decode(bytes, { rawStrings: true, useBigInt64: true, keyDecoder }))
   } catch (cause) {
     throw new FleetError('corrupt', 'an RPC message is not valid msgpack', { cause })
   }
@@ -32,7 +45,6 @@ export function encodeResponse(seq: Seq, error: string, body?: unknown): Uint8Ar
   return body === undefined ? header : Buffer.concat([header, msgpack.encode(body)])
 }
 
-const utf8 = new TextDecoder()
 const EMPTY = new Uint8Array()
 const raw = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expected text or bytes')
 
