@@ -1,6 +1,7 @@
 import {
   assertMayOrder,
   assertNotFromTheFuture,
+  capabilitiesOfVoters,
   FleetError,
   isDeployerPlan,
   isNodeVerb,
@@ -240,6 +241,12 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 
     async draft(group, scope, signal) {
       const value = asIfAborted(await readOrThrow(ledger, group, signal), scope, plans.get)
+      // An older voter would compute another value for the plan, and fail the stopped app over.
+      const old = scope.isStop ? capabilitiesOfVoters(value.voters, members).lacking('stopsApps') : []
+      if (old.length > 0) {
+        const names = old.map(id => members.find(id)?.name ?? id).join(', ')
+        throw new FleetError('refused', `the fleetd of voter ${names} is too old for stopped apps; upgrade it`)
+      }
       const all = members.all()
       const selected = await selectedAmong(
         all.filter(member => member.group === group),

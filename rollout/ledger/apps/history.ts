@@ -1,4 +1,4 @@
-import { isStop, isUndeployment } from '../../../protocol/index.ts'
+import { isStop, isUndeployment, keepsProgram, type Plan } from '../../../protocol/index.ts'
 import { activePhase, countSettled, isForward, isOver } from '../rules/stages.ts'
 import type { App, HistoryEntry } from '../state/state.ts'
 import { NO_ROLLOUT } from './app.ts'
@@ -47,6 +47,11 @@ export function isStopped(app: App): boolean {
 
 export const isStoppedOrStopping = (app: App): boolean =>
   isForward(activePhase(app)) ? isStop(app.history.at(-1)!.version) : isStopped(app)
+
+/** The ledger has special rules only for these plans, because the voters of any other may run fleetd 0.3. */
+export const stopsOrStarts = ({ history }: App, plan: Plan): boolean =>
+  keepsProgram(plan) &&
+  (isStop(plan.version) || history.some(({ image, version }) => image === plan.previous && isStop(version)))
 
 /** Whether the app was undeployed, or has no release because its first rollout failed. */
 export function isGone({ phase, target, stopped, history }: App): boolean {

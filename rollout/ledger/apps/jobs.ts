@@ -72,7 +72,8 @@ export function claim(before: AppState, plan: Plan | undefined, action: ActionOf
   const refusal = name === PRE_DEPLOY ? refusePreDeploy(app, plan, action) : refuseJob(app, action)
   if (refusal !== undefined) return refusal
   const run: JobRun = { due, node, id, timeout, since: now, end: null, ...(manual && { manual }) }
-  const known = job ?? { name, schedule: '', scheduledFrom: 0, used: [], runs: [] }
+  // Voters compare encoded values, so the keys keep the order that they have in fleetd 0.3.
+  const known = job ?? { schedule: '', scheduledFrom: 0, name, used: [], runs: [] }
   const next = withJob(app, {
     ...(manual ? known : withScheduledTime(known, schedule, due)),
     runs: [...known.runs, run].slice(-MAX_RUNS),

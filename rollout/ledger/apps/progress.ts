@@ -1,12 +1,4 @@
-import {
-  isUndeployment,
-  keepsProgram,
-  LIMITS,
-  type Millis,
-  millis,
-  type NodeId,
-  type Plan,
-} from '../../../protocol/index.ts'
+import { isUndeployment, LIMITS, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
 import { skippable } from '../rules/departures.ts'
 import { deny, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
@@ -35,6 +27,7 @@ import {
   type UNHEALTHY,
 } from '../state/value.ts'
 import { fingerprintOf, operatorReason } from './app.ts'
+import { stopsOrStarts } from './history.ts'
 import { awaitsPreDeploy, isPreDeploying } from './runs.ts'
 import { isPausedByStall } from './stall.ts'
 import { completed, held, rolledBack } from './target.ts'
@@ -132,8 +125,8 @@ function fail(
   const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(rosterIdOf(host))) }
   if (!isForward(activePhase(failed)) || !hasFailed(failed, plan)) return advance(failed, plan)
   // Keep the image off the deny list if the plan only moves the app to other hosts: the same image still serves on the
-  // old hosts. Nor is the release to blame if it fails to start again, or fails with new secrets.
-  const isProven = (plan.image === plan.previous && plan.placement !== undefined) || keepsProgram(plan)
+  // old hosts. Nor is the release to blame if it fails to start again.
+  const isProven = (plan.image === plan.previous && plan.placement !== undefined) || stopsOrStarts(app, plan)
   const denied =
     isProven || inconclusive || isWrittenOff(app, host.node) ? failed : { ...failed, ...deny(failed, plan.image) }
   return giveUp(denied, plan, {

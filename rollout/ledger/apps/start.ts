@@ -1,12 +1,4 @@
-import {
-  encode,
-  INSTALLED_SYSTEM,
-  isPinned,
-  keepsProgram,
-  LIMITS,
-  type Millis,
-  type Plan,
-} from '../../../protocol/index.ts'
+import { encode, INSTALLED_SYSTEM, isPinned, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
 import { isDenied, isWrittenOff } from '../rules/exclusions.ts'
 import { refuse } from '../rules/refusal.ts'
 import { isOver, phaseOf } from '../rules/stages.ts'
@@ -14,7 +6,7 @@ import { emptyBits } from '../state/bits.ts'
 import type { ActionOf, AppLedger, AppState, Refusal } from '../state/value.ts'
 import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
 import { budgetAfter } from './budget.ts'
-import { archived, isGone, MAX_APP_HISTORY, trimmed } from './history.ts'
+import { archived, isGone, MAX_APP_HISTORY, stopsOrStarts, trimmed } from './history.ts'
 import { withoutOldRuns } from './jobs.ts'
 import { withoutMove } from './moves.ts'
 import { advance, withoutWrittenOff } from './progress.ts'
@@ -67,7 +59,7 @@ export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppL
     terms: termsOf(plan),
     before: app.target,
     // All hosts stop and start at once, which must not cost the app the limit that it was deployed with.
-    budget: keepsProgram(body) ? app.budget : budgetAfter(body),
+    budget: stopsOrStarts(app, body) ? app.budget : budgetAfter(body),
     incoming: body.placement === undefined ? [] : (body.assignment ?? null),
     history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
   }
