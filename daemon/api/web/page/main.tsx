@@ -172,7 +172,8 @@ function View({ route, listed, info }: { route: PageRoute; listed: Fleet; info: 
 
 function useRoute(): PageRoute {
   const [route, setRoute] = useState(() => parseRoute(location.hash))
-  useEffect(() => {
+  // An ordinary effect would run later, and miss a change that comes right after the page has loaded.
+  useLayoutEffect(() => {
     // Pasting the link into an open tab changes only the fragment.
     const onChange = (): void => (takeToken() ? location.reload() : setRoute(parseRoute(location.hash)))
     addEventListener('hashchange', onChange)
