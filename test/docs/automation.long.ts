@@ -56,7 +56,7 @@ describe('cloud-init', { timeout: 600_000 }, () => {
     })
   })
 
-  test.skipIf(lacks(...DEBIAN_NEEDS))(
+  test.skipIf(!FULL || lacks(...DEBIAN_NEEDS))(
     'a host that applies the user data joins, and restarts with its used token',
     async () => {
       const deb = await makeDeb({ version: '0.4.0', architecture: ownArchitecture(), out: dir })
@@ -84,12 +84,10 @@ describe('cloud-init', { timeout: 600_000 }, () => {
         write_files: [settings],
         runcmd,
       } = parse(filledIn)
-      // The engine and restic take long to install, and `host add` has tests with the same packages.
-      installFromMirror(debian, ...(FULL ? packages : ['curl']))
+      installFromMirror(debian, ...packages)
       downloadFromMirror(debian, 'nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go')
       put(debian, settings.path, settings.content, Number.parseInt(settings.permissions, 8))
-      const script = runcmd.join('\n')
-      await debian.shell(`unset DEBIAN_FRONTEND\n${FULL ? script : script.replace(/.*podman.*/, '')}`)
+      await debian.shell(`unset DEBIAN_FRONTEND\n${runcmd.join('\n')}`)
 
       const untilMember = async (): Promise<void> => {
         const members = () => debian.attempt('fleetctl', 'members').output

@@ -102,8 +102,9 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
       output = await type(command)
       console.log(`$ ${command}   (${((performance.now() - began) / 1000).toFixed(1)} s)\n${output}`)
     }
-    // Standard error follows standard output here.
-    expect(output).toMatch(/\nhttps:\/\/news\.internal\n(warning: news-db has data and no snapshots.*\n)?$/)
+    // Standard error follows standard output here. It has lines of progress only if a step was slow.
+    const said = output.replaceAll(/^[a-z ]+: [\d.]+ (B|[KMG]iB)\b.*\n/gm, '')
+    expect(said).toMatch(/\nhttps:\/\/news\.internal\n(warning: news-db has data and no snapshots.*\n)?$/)
     await type(`fleetctl run ingress -- sh -c 'cat $FLEET_INGRESS/root.crt' >root.crt`)
     expect([visit(), visit()]).toEqual(['1\n', '2\n'])
   })
