@@ -257,7 +257,8 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
     await expect.poll(fromAlpha, SOON).toBe('on-beta')
   })
 
-  test('open connections survive a stop and start of every daemon, an apt upgrade and fleetctl upgrade', async () => {
+  // test/netns/private-network/stacks.test.ts restarts the daemons without the package.
+  test.runIf(FULL)('open connections survive a restart of every daemon, and both kinds of upgrade', async () => {
     const hosts = [alpha, beta]
     const [second, third] = [await copyPackage('1.1.0'), await copyPackage('1.2.0')]
     const onEveryHost = (command: string): Promise<string[]> => Promise.all(hosts.map(host => host.shell(command)))

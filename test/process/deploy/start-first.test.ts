@@ -33,8 +33,8 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
   let resolver: ChildProcess
-  // A short run divides the tests that kill the daemon between the two engines.
-  const [isKilledInUpdate, isKilledInFailure] = [FULL || kind !== 'podman', FULL || kind !== 'docker']
+  // A short run kills the daemon in both ways beside a program, and in one way beside a container.
+  const [isKilledInUpdate, isKilledInFailure] = [FULL || kind === 'program', FULL || kind !== 'docker']
 
   const get = (): string => {
     const [program, ...prefix] = host.within
