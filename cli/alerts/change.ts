@@ -140,7 +140,7 @@ function warningsOf(
   return [
     ...(senders.length < 2
       ? [
-          `${senders[0] ? `only ${senders[0].name}` : 'no host'} can send to it, so nobody is told if that host fails; ${remedy}`,
+          `${senders[0] ? `only ${senders[0].name}` : 'no host'} can send to it, so no alert is sent if that host fails; ${remedy}`,
         ]
       : []),
     ...(url.protocol === 'http:' && !isLocal ? ['with http://, the URL and the alerts travel unencrypted'] : []),

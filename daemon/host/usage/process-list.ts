@@ -13,7 +13,7 @@ export class ProcessList {
   private sessions = new Map<number, ProcessInfo[]>()
   private fresh: readonly number[] = []
   private refreshes = 0
-  /** The processes that were new in an earlier refresh, and that `takeOrphans` has not looked at. */
+  /** The processes that were new in an earlier refresh, and that `takeOrphans` has not checked. */
   private settled: number[] = []
 
   async refresh(): Promise<void> {
