@@ -187,8 +187,14 @@ describe.skipIf(lacks(...MOUNTS, 'restic', CADDY, 'openssl'))('alerts about apps
         .map(line => JSON.parse(line).id),
     ).toEqual(ids)
     expect(() => readFileSync(at('user'))).toThrow('ENOENT')
-    const events = (await ctl('events')).stdout
-    for (const id of ids) expect(events).toContain(id)
+    const events = (await ctl('events', '--format', 'json')).stdout
+      .trim()
+      .split('\n')
+      .map(line => JSON.parse(line))
+      .map(({ name, payload }) => `${name} ${Buffer.from(payload, 'base64url')}`)
+      .join('\n')
+    for (const id of ids) expect(events).toMatch(new RegExp(`^_alert .*"${id}"`, 'm'))
+    expect((await ctl('events')).stdout).toContain('resolved: ')
     const everything = [handled, events, ...receivers.flatMap(({ messages }) => messages.map(({ raw }) => raw))].join(
       '',
     )
