@@ -2,7 +2,7 @@
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 // `--out DIR` builds into DIR instead, and `--version V` sets the version that the programs report.
 // `--list-inputs` prints the files that have code in the bundles, and keeps the build only with `--out`.
-import { spawnSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import {
   chmodSync,
   copyFileSync,
@@ -18,6 +18,7 @@ import {
 import { createRequire, isBuiltin } from 'node:module'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join, relative, resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { replaceDist } from './packaging/dist.mjs'
 
@@ -33,8 +34,8 @@ const NODE_CHECK = `if(parseInt(process.versions.node)<${OLDEST_NODE}){console.e
 /** These tune malloc and Node for a daemon that is mostly idle (docs/internals/runtime.md). */
 const DAEMON_VARIABLES =
   'MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384'
-const DAEMON_FLAGS =
-  '--max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --no-parallel-scavenge'
+/** The flags that make V8 refuse a code cache are set later (daemon/base/v8-flags.ts). */
+const DAEMON_FLAGS = '--max-semi-space-size=2 --no-memory-reducer --no-parallel-scavenge'
 
 export const DAEMON_HEADER = shellHeader(DAEMON_VARIABLES, DAEMON_FLAGS)
 
@@ -200,13 +201,19 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
   const jobs = jobsInThreads()
   await build({
     ...common(version),
-    entryPoints: ['daemon/app/main.ts'],
+    entryPoints: ['daemon/app/start.ts'],
     outfile,
     format: 'esm',
+    banner: { js: `${DAEMON_HEADER}\n${NODE_CHECK}${FROM_COMMONJS}` },
+    plugins: [requiredBuiltins()],
+  })
+  await build({
+    ...asFunction(common(version)),
+    entryPoints: ['daemon/app/main.ts'],
+    outfile: join(dirname(outfile), 'fleetd-daemon.js'),
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
     external: ['classic-level'],
     alias: { 'msgpackr-extract': './protocol/codec/msgpack-strings.ts' },
-    banner: { js: `${DAEMON_HEADER}\n${NODE_CHECK}${FROM_COMMONJS}` },
     plugins: [
       onlyEnglish(),
       jobs.plugin,
@@ -244,6 +251,35 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     format: 'cjs',
   })
   await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
+  saveCodeCache(resolve(dirname(outfile)))
+}
+
+/**
+ * Makes a bundle one function, as daemon/app/code-cache.ts expects.
+ * @param {import('esbuild').BuildOptions} options
+ * @returns {import('esbuild').BuildOptions}
+ */
+function asFunction(options) {
+  return {
+    ...options,
+    format: 'cjs',
+    banner: { js: '(function(require,module,__meta){"use strict";' },
+    footer: { js: '})' },
+    define: { ...options.define, 'import.meta': '__meta' },
+    // Code from a cache cannot use `import()`.
+    supported: { 'dynamic-import': false },
+  }
+}
+
+/**
+ * Loads the daemon's modules without starting it, and saves their bytecode. V8's flags make the file the same in every
+ * build.
+ * @param {string} directory
+ */
+function saveCodeCache(directory) {
+  const loader = pathToFileURL(join(import.meta.dirname, 'daemon/app/code-cache.ts'))
+  const script = `(await import(${JSON.stringify(loader)})).saveCache(process.argv[1])`
+  execFileSync(process.execPath, ['--predictable', '--random-seed=1', '--eval', script, directory], { env: {} })
 }
 
 /**
@@ -389,9 +425,9 @@ export async function bundleJob(source, outfile, version = undefined) {
  * @param {{ version?: string | undefined, instead?: Record<string, string> }} [options]
  */
 export async function bundleAgent(directory, { version, instead } = {}) {
+  await bundleNative(directory)
   await bundleDaemon(join(directory, 'fleetd.js'), instead, version)
   await bundlePage(join(directory, 'page'))
-  await bundleNative(directory)
 }
 
 /**
@@ -437,7 +473,7 @@ async function bundleControl(outdir, version) {
     // esbuild emits one file for each set of modules with the same importers. Importing cli/run.ts everywhere puts the
     // code that all commands share into one file instead of a dozen, each of which takes a millisecond to load.
     inject: ['cli/run.ts'],
-    plugins: [commanderWithoutProcesses()],
+    plugins: [commanderWithoutProcesses(), requiredBuiltins()],
     // A plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start.
     banner: { js: `#!/usr/bin/env node\n${NODE_CHECK}${FROM_COMMONJS}` },
   })

@@ -1,4 +1,3 @@
-import '../base/late-compiling.ts'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -6,6 +5,7 @@ import { EXIT_CODE, FleetError, toFleetError } from '../../protocol/index.ts'
 import { isOutOfDescriptors } from '../base/descriptors.ts'
 import { createLog } from '../base/log.ts'
 import { type DataDir, isUnwritable, openDataDir } from '../base/state/index.ts'
+import { favourSpeed } from '../base/v8-flags.ts'
 import { type Config, defaultDataDir, loadConfig } from '../config/index.ts'
 import type { AgentConfig } from '../config/serf/index.ts'
 import type { StopRequest } from '../rollout/index.ts'
@@ -209,8 +209,12 @@ function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
   }
 }
 
-main().catch(error => {
-  const { code, message } = toFleetError(error)
-  process.stderr.write(`fleetd: ${message}\n`)
-  process.exit(EXIT_CODE[code])
-})
+export function run(): void {
+  main()
+    .finally(favourSpeed())
+    .catch(error => {
+      const { code, message } = toFleetError(error)
+      process.stderr.write(`fleetd: ${message}\n`)
+      process.exit(EXIT_CODE[code])
+    })
+}

@@ -1,5 +1,5 @@
 import { setFlagsFromString } from 'node:v8'
-import { keepCompilingPromptly } from './late-compiling.ts'
+import { favourSpeed } from './v8-flags.ts'
 
 const LARGE_FLEET = 256
 
@@ -15,8 +15,6 @@ export const isTunedForLargeFleet = (): boolean => isLarge
 export function tuneForFleetOf(members: number): void {
   if (isLarge || members <= LARGE_FLEET) return
   isLarge = true
-  setFlagsFromString('--no-optimize-for-size')
-  setFlagsFromString('--sparkplug')
   setFlagsFromString('--parallel-scavenge')
-  keepCompilingPromptly()
+  favourSpeed()
 }

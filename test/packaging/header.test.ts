@@ -31,7 +31,7 @@ test.each([
   const args = ['--name', 'a b', '', '$HOME', '*']
   const { pid, stdout, stderr } = run([...shell, join(dir, 'plain/fleetd.js'), ...args])
   expect(stderr).toBe('')
-  expect(JSON.parse(stdout)).toEqual({ pid, args, arenas: '1', flags: expect.arrayContaining(['--optimize-for-size']) })
+  expect(JSON.parse(stdout)).toEqual({ pid, args, arenas: '1', flags: expect.arrayContaining(['--no-memory-reducer']) })
 })
 
 test('the daemon prefers the bundled Node, even when started through a symlink', () => {

@@ -1,5 +1,5 @@
 import { Worker } from 'node:worker_threads'
-import { compilingPromptly } from '../late-compiling.ts'
+import { favourSpeed } from '../v8-flags.ts'
 import {
   type DaemonCalls,
   type FromJob,
@@ -17,8 +17,10 @@ import {
  */
 export const inThread =
   (bundle: URL): Job =>
-  (input, daemon, signal) =>
-    compilingPromptly(() => runThread(bundle, input, daemon, signal))
+  (input, daemon, signal) => {
+    const done = favourSpeed()
+    return runThread(bundle, input, daemon, signal).finally(done)
+  }
 
 async function runThread(bundle: URL, input: unknown, daemon: DaemonCalls, signal: AbortSignal): Promise<unknown> {
   signal.throwIfAborted()
