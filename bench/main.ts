@@ -5,6 +5,7 @@ import { join } from 'node:path'
 const QUICK = ['cli', 'idle', 'members']
 const ALL = [
   ...QUICK,
+  'join',
   'serf',
   'rollout',
   'nomad',
