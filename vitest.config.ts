@@ -31,6 +31,9 @@ const SHARED: ProjectConfig = {
 
 const SLOW: ProjectConfig = { maxWorkers: 3, setupFiles, testTimeout: 90_000, hookTimeout: 120_000 }
 
+/** The short variants of the slow tests use about half a core each. */
+const CI: ProjectConfig = { ...SLOW, maxWorkers: 4, include: [...CI_FILES] }
+
 /** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: {
@@ -58,7 +61,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
     ...(mode === 'ci'
-      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, CI)] }
       : {
           projects: [
             project('unit', 0, { ...SHARED, include: ['test/**/*.test.ts'], exclude: [...SLOW_FILES, ISOLATED] }),
