@@ -2,7 +2,7 @@
 // so whatever the apps and members show is added unless an alert already says it.
 import type { Alert, AlertKind } from '../../../../protocol/alerts.ts'
 import { describeSnapshots } from '../../../../protocol/api/snapshot-status.ts'
-import type { AppView, MemberView, PromisesView } from '../../../../protocol/index.ts'
+import type { AppHost, AppView, MemberView, PromisesView } from '../../../../protocol/index.ts'
 import { obstaclesOf } from '../../../../protocol/rollouts/diagnosis.ts'
 import { instancesOf, isRollingOut } from './apps.ts'
 import { compare, conditionOf, type Fleet } from './fleet.ts'
@@ -74,7 +74,7 @@ function appTroubles(fleet: Fleet, view: AppView): Trouble[] {
   const { failing, serving, wanted, healths } = instancesOf(fleet, view)
   const found: Trouble[] = []
   if (failing.length > 0) {
-    const [{ name, problem }] = failing as [AppView['hosts'][number]]
+    const [{ name, problem }] = failing as [AppHost]
     const summary = ` fails on ${numberOf(failing.length)} of ${plural(wanted, 'host')}`
     found.push(trouble('app-failing', summary, { cause: `${name}: ${problem ?? 'it fails its checks'}` }))
   } else if (view.stopped === undefined && !isRollingOut(view)) {
@@ -86,9 +86,16 @@ function appTroubles(fleet: Fleet, view: AppView): Trouble[] {
       found.push(trouble('app-failing', ` lacks ${plural(wanted - healths.length, 'replica')}`, more))
     else if (data?.problem !== undefined) found.push(trouble(undefined, ' is held by its data', { cause }))
   }
-  if (rollout !== null && (rollout.phase === 'paused' || rollout.blocked !== undefined)) {
+  const [held, ...others] = hostsNeedingOperator(view).filter(host => !failing.includes(host))
+  if (held !== undefined) {
+    const where = `${held.name}${others.length === 0 ? '' : ` and ${numberOf(others.length)} more`}`
+    const severity = isStuck(held) ? 'problem' : 'warning'
+    found.push(trouble(undefined, ` needs attention on ${where}`, { severity, cause: `${held.name}: ${held.problem}` }))
+  }
+  if (rollout !== null && (rollout.phase === 'paused' || obstaclesOf(rollout) !== '')) {
+    const state = rollout.phase === 'aborted' ? 'was aborted' : rollout.phase === 'paused' ? 'is paused' : 'is blocked'
     const more = { severity: 'warning', cause: rollout.reason, remedy: obstaclesOf(rollout) } as const
-    found.push(trouble('rollout-failed', `: its rollout is ${rollout.phase === 'paused' ? 'paused' : 'blocked'}`, more))
+    found.push(trouble('rollout-failed', `: its rollout ${state}`, more))
   }
   const behind = hosts.find(({ snapshots }) => snapshots?.problem !== undefined)
   if (behind !== undefined) {
@@ -100,6 +107,19 @@ function appTroubles(fleet: Fleet, view: AppView): Trouble[] {
   for (const { code, severity, text, remedy, command } of problems)
     found.push(trouble(code.startsWith('job') ? 'job-failing' : undefined, `: ${text}`, { severity, remedy, command }))
   return found
+}
+
+const isStuck = ({ standing }: AppHost): boolean => standing?.state === 'stuck'
+
+/** The hosts that are up, and have a problem that will not pass by itself. The stuck ones come first. */
+function hostsNeedingOperator(view: AppView): AppHost[] {
+  const isLasting = ({ standing, health }: AppHost): boolean =>
+    standing === undefined
+      ? health === 'passing' && !isRollingOut(view)
+      : standing.state === 'held' || standing.state === 'stuck'
+  return view.hosts
+    .filter(host => host.reachable && host.problem !== null && isLasting(host))
+    .sort((a, b) => Number(isStuck(b)) - Number(isStuck(a)))
 }
 
 /** One trouble for each group's dead hosts, and one for the hosts that fail a check of no app. */

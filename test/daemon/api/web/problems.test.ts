@@ -8,12 +8,19 @@ import { member } from '../http/fake/index.ts'
 const V1 = { digest: '1'.repeat(64), version: 'shop:v1' }
 const V2 = { digest: '2'.repeat(64), version: 'shop:v2' }
 
-/** An app on one host for each of `states`, which are overrides of the member and of its layer. */
-function deployed(states: { host?: object; layer?: object }[], more: object = {}) {
+/** An app on one host for each of `states`, which are overrides of the member, its layer and the app's view of it. */
+function deployed(states: { host?: object; layer?: object; view?: object }[], more: object = {}) {
   const members = states.map(({ host, layer }, at) =>
     member(`web${at}`, { ...host, layers: [{ layer: 'shop', ...V2, state: 'running', health: 'passing', ...layer }] }),
   )
-  const hosts = members.map(({ id, name, layers: [layer] }) => ({ ...layer, node: id, name, problem: null }))
+  const hosts = members.map(({ id, name, status, layers: [layer] }, at) => ({
+    ...layer,
+    node: id,
+    name,
+    reachable: status === 'alive',
+    problem: null,
+    ...states[at].view,
+  }))
   const app = { app: 'shop', group: 'web', target: V2, rollout: null, earlier: [V1], hosts, ...more }
   const fleet = { members: new Map(members.map(each => [each.id, each])), whole: true }
   const troubles = (alerts = []) => troublesOf(fleet, { apps: [app], unknown: [] }, alerts)
@@ -33,6 +40,9 @@ const DOWN = { host: { status: 'failed' } }
 const FAILING = { layer: { health: 'failing' } }
 const RESTARTING = { layer: { state: 'starting', health: 'failing' } }
 const ROLLING = { rollout: { phase: 'rolling', image: V1 } }
+const behind = (state: string) => ({ layer: V1, view: { problem: 'it runs v1', standing: { state } } })
+const ABORTED = { rollout: { phase: 'aborted', image: V1, remedy: { advice: 'to go back', command: 'fleetctl undo' } } }
+const AMBER = 'suspect: 2 of 2 healthy, with a warning'
 const JOB = { code: 'job-failed', severity: 'problem', text: 'job backup failed', remedy: '' }
 
 test.each([
@@ -50,6 +60,23 @@ test.each([
   ],
   ['lacks replicas', [{}], { placement: { replicas: 3 } }, 'failing: 1 of 3 healthy', ['shop in web lacks 2 replicas']],
   ['is behind on one host', [{}, { layer: V1 }], {}, 'suspect: 2 of 2 healthy', []],
+  ['is catching up on one host', [{}, behind('converging')], {}, 'suspect: 2 of 2 healthy', []],
+  ['is held back on one host', [{}, behind('held')], {}, AMBER, ['shop in web needs attention on web1']],
+  [
+    'is stuck on two hosts',
+    [behind('held'), behind('stuck')],
+    {},
+    'failing: 2 of 2 healthy, with a problem',
+    ['shop in web needs attention on web1 and 1 more'],
+  ],
+  [
+    'runs its target on a host that was written off',
+    [{}, { view: { problem: 'the host was written off' } }],
+    {},
+    AMBER,
+    ['shop in web needs attention on web1'],
+  ],
+  ['was aborted halfway', [{}, { layer: V1 }], ABORTED, AMBER, ['shop in web: its rollout was aborted']],
   [
     'has a failing job',
     [{}],
