@@ -27,7 +27,8 @@ export function settledFiles(): (location: string, info: BigIntStats) => boolean
   }
 }
 
-function hasExactCtime(location: string): boolean {
+/** Whether the file system at `location` updates a ctime on every change. */
+export function hasExactCtime(location: string): boolean {
   try {
     const { type } = statfsSync(location)
     // Outside Linux, file system types have no fixed numbers, so trust only the type of the root file system.

@@ -35,7 +35,7 @@ export interface DriftMonitor {
    */
   order(order: Statement<NodeOrder>): Promise<void>
   report(): Pick<DriftReport, 'layers'>
-  /** Scans all layers for drift now. */
+  /** Scans all layers for drift now, and reads every file. */
   scan(signal: AbortSignal): Promise<void>
   /**
    * Collects evidence before a slot is replaced, including a drift scan if the slot is tainted. Returns undefined if
@@ -90,7 +90,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
   const runDueChecks = async (slot: MonitoredLayer): Promise<void> => {
     await taintIfTooOld(slot)
     if (now() >= nextScan.get(slot.name)!) {
-      await scanner.scan(slot, stopping.signal)
+      await scanner.scan(slot, 'routine', stopping.signal)
       nextScan.set(slot.name, now() + slot.driver.settings().drift.every)
     }
   }
@@ -155,7 +155,7 @@ export function createDriftMonitor(init: DriftMonitorInit): DriftMonitor {
     report,
     async scan(signal) {
       const either = AbortSignal.any([signal, stopping.signal])
-      for (const slot of slots) await scanner.scan(slot, either)
+      for (const slot of slots) await scanner.scan(slot, 'full', either)
     },
     evidence: (layer, cause, reason, signal, left) =>
       collectEvidence(init, scanner, layer, { cause, reason, ...left }, signal),

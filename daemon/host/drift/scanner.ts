@@ -4,6 +4,7 @@ import { type Digest, type LayerDrift, type Millis, millis, toFleetError } from 
 import { driftOf, type ImageStore } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { listingFileOf } from '../drivers/index.ts'
 import type { MonitoredLayer, Tainter } from './tainter.ts'
 
 /** The read rate of a drift scan. At this rate, a scan uses about 1% of a disk's bandwidth and 1% of a CPU core. */
@@ -13,11 +14,14 @@ const BATCH_BYTES = 1024 * 1024
 /** How long a scan waits for a lost image. The next scan continues the download. */
 const FETCH_TIMEOUT_MS = 10 * 60_000
 
+/** A `routine` scan reads a file only if its metadata has changed, or once a day. A `full` scan reads every file. */
+type ScanDepth = 'routine' | 'full'
+
 export interface Scanner {
-  /** Compares a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
+  /** Compares all of a directory with its image. Unlike `scan`, it runs immediately and does not taint the slot. */
   diff(slot: MonitoredLayer, digest: Digest, directory: string, signal: AbortSignal): ReturnType<typeof driftOf>
   /** Taints the layer if its installed files differ from its image. Scans run one at a time. */
-  scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>
+  scan(slot: MonitoredLayer, depth: ScanDepth, signal: AbortSignal): Promise<void>
   /** Returns the last scan of the layer's current install, or null if there was none. */
   lastResult(slot: MonitoredLayer): LayerDrift['compared']
   idle(): Promise<void>
@@ -40,24 +44,31 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
   const scans = createSerialQueue()
   const compared = new Map<string, { install: string; result: LayerDrift['compared'] }>()
 
-  const diff: Scanner['diff'] = (slot, digest, directory, signal) =>
+  const diff = (
+    slot: MonitoredLayer,
+    digest: Digest,
+    directory: string,
+    signal: AbortSignal,
+    depth: ScanDepth = 'full',
+  ): ReturnType<typeof driftOf> =>
     init.during(digest, () =>
       driftOf(init.store, digest, directory, {
         signal,
         ignore: slot.driver.settings().drift.ignore,
+        listing: { file: listingFileOf(directory), readsAll: depth === 'full' },
         throttle: createReadThrottle(SCAN_BYTES_PER_SECOND, signal),
       }),
     )
 
   /** Like `diff`, but fetches the image from a peer if this host's store has lost it. */
-  const diffOrFetch: Scanner['diff'] = (slot, digest, directory, signal) =>
-    diff(slot, digest, directory, signal).catch(async error => {
+  const diffOrFetch: typeof diff = (slot, digest, directory, signal, depth) =>
+    diff(slot, digest, directory, signal, depth).catch(async error => {
       if (toFleetError(error).code !== 'not-found' || !init.images.isOffered(digest)) throw error
       await init.images.fetch(digest, { signal: timeLimit(FETCH_TIMEOUT_MS, signal) })
-      return diff(slot, digest, directory, signal)
+      return diff(slot, digest, directory, signal, depth)
     })
 
-  const scan = (slot: MonitoredLayer, signal: AbortSignal): Promise<void> =>
+  const scan: Scanner['scan'] = (slot, depth, signal) =>
     scans(async () => {
       signal.throwIfAborted()
       const { digest, directory, slot: name, taints } = slot.driver.current()
@@ -67,7 +78,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
       const install = installOf(slot)
       const record = (result: LayerDrift['compared']) => compared.set(slot.name, { install, result })
       try {
-        const drift = await diffOrFetch(slot, digest, directory, signal)
+        const drift = await diffOrFetch(slot, digest, directory, signal, depth)
         // The slot may have been replaced, or opened for a hotfix, during the scan.
         const after = slot.driver.current()
         if (installOf(slot) !== install || after.taints.some(({ why }) => why === 'hotfix')) return

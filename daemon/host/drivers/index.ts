@@ -87,4 +87,5 @@ export function createDriver(config: LayerConfig | undefined, init: SupervisedIn
   }
 }
 export { powersOf } from './container/powers.ts'
+export { listingFileOf } from './slots/slot-state.ts'
 export { preDeployCommandOf } from './tasks/tasks.ts'

@@ -1,8 +1,19 @@
-import { accessSync, closeSync, constants, openSync, readlinkSync, type Stats } from 'node:fs'
+import { accessSync, closeSync, constants, lstatSync, openSync, readlinkSync, type Stats } from 'node:fs'
 import { basename } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
-import { type Entry, entriesOf, type FileEntry, hasContent, type ImageLayout, isBelowAny, parentOf } from './entries.ts'
-import { openBeneath, PathHandle, type WalkEntry, walk } from './path-handle.ts'
+import { type Entry, type FileEntry, hasContent, type ImageLayout, isBelowAny, parentOf } from './entries.ts'
+import {
+  hasStamp,
+  type ListedMember,
+  Listing,
+  ListingWriter,
+  listedMembersOf,
+  REREAD_AFTER_MS,
+  type Stamp,
+  saveListing,
+  stampOf,
+} from './listing.ts'
+import { openBeneath, PathHandle, pathsBelow } from './path-handle.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 import { TimeSlices } from './small-work.ts'
 
@@ -31,11 +42,21 @@ interface Scan {
   readonly image: ImageLayout
   readonly directory: string
   readonly ignore: readonly string[]
+  readonly listing?: ListingUse | undefined
+}
+
+export interface ListingUse {
+  /** The slot's listing, which the scan creates or updates. */
+  readonly file: string
+  /** Whether to read all content, even that of the files which the listing shows to be unchanged. */
+  readonly readsAll: boolean
 }
 
 export async function findDrift(scan: Scan, store: ChunkCalls, signal: AbortSignal): Promise<Drift> {
-  const { image, directory, ignore } = scan
+  const { image, directory, ignore, listing } = scan
   const reader = new ImageReader(image.digest, image.size, store, signal)
+  const known = listing?.readsAll === false ? Listing.load(listing.file, image, REREAD_AFTER_MS) : undefined
+  const updated = new ListingWriter(directory, image, known)
   const expected = new Set<string>()
   const parents = new ParentCache(directory)
   const slices = new TimeSlices()
@@ -46,23 +67,29 @@ export async function findDrift(scan: Scan, store: ChunkCalls, signal: AbortSign
     if (differences.push(difference) > 2 * MAX_DIFFERENCES) differences = firstOf(differences)
   }
   try {
-    for await (const entry of entriesOf(reader, image.entries)) {
+    for await (const member of listedMembersOf(reader, image, known)) {
       if (slices.isOver) await slices.next()
+      const { entry } = member
       expected.add(entry.path)
-      if (isBelowAny(entry.path, ignore)) continue
+      if (isBelowAny(entry.path, ignore)) {
+        updated.add(member)
+        continue
+      }
       files += 1
       if (entry.type === 'file') bytes += entry.size
-      const what = await compare(parents.of(entry.path), entry, ignore, reader)
+      const { what, stamp } = await compare(parents.of(entry.path), member, ignore, reader)
+      updated.add(member, stamp)
       if (what !== undefined) found({ path: entry.path, what })
     }
   } finally {
     parents.close()
   }
   // Skip directories that cannot be listed. The pass above reports their wrong mode.
-  const enters = ([handle, path]: WalkEntry): boolean => !isBelowAny(path, ignore) && canList(handle)
-  for (const [, path] of walk(PathHandle.open(directory), enters))
-    if (path !== '' && !expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore))
-      found({ path, what: 'extra' })
+  const enters = (handle: PathHandle, path: string): boolean => !isBelowAny(path, ignore) && canList(handle)
+  for (const path of pathsBelow(PathHandle.open(directory), enters))
+    if (!expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore)) found({ path, what: 'extra' })
+  const listed = updated.finish()
+  if (listing !== undefined && known?.bytes.equals(listed) !== true) saveListing(listing.file, listed)
   return { files, bytes, differences: firstOf(differences), total }
 }
 
@@ -97,23 +124,44 @@ class ParentCache {
 const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
   ignore.some(each => each.startsWith(`${path}/`))
 
+/** How an entry differs, if it does. A file with the right content also has a stamp. */
+interface Comparison {
+  readonly what?: Difference['what'] | undefined
+  readonly stamp?: Stamp | undefined
+}
+
 async function compare(
   parent: PathHandle | undefined,
-  entry: Entry,
+  { entry, stamp }: ListedMember,
   ignore: readonly string[],
   reader: ContentReader,
-): Promise<Difference['what'] | undefined> {
+): Promise<Comparison> {
+  if (parent?.info.isDirectory() !== true) return { what: 'missing' }
   const name = basename(entry.path)
-  const handle = unlessDenied(() => parent?.child(name))
-  if (parent === undefined || handle === undefined) return 'missing'
+  const info = unlessDenied(() => lstatSync(`${parent.path}/${name}`))
+  if (info === undefined) return { what: 'missing' }
+  if (typeOf(info) !== entry.type) return { what: 'type' }
+  if (entry.type === 'symlink')
+    return unlessDenied(() => readlinkSync(parent.entry(name))) === entry.target ? {} : { what: 'link' }
+  if (entry.type === 'directory') return isSealed(info, true) || isAboveAny(entry.path, ignore) ? {} : { what: 'mode' }
+  const content = hasStamp(info, stamp) ? { stamp } : await compareFile(parent, name, entry, reader)
+  return content.what !== undefined || isSealed(info, (entry.mode & 0o100) !== 0) ? content : { what: 'mode' }
+}
+
+async function compareFile(
+  parent: PathHandle,
+  name: string,
+  entry: FileEntry,
+  reader: ContentReader,
+): Promise<Comparison> {
+  const handle = unlessDenied(() => parent.child(name))
+  if (handle === undefined) return { what: 'missing' }
   try {
-    const { info, path } = handle
-    if (typeOf(info) !== entry.type) return 'type'
-    if (entry.type === 'symlink')
-      return unlessDenied(() => readlinkSync(parent.entry(name))) === entry.target ? undefined : 'link'
-    if (entry.type === 'directory') return isSealed(info, true) || isAboveAny(entry.path, ignore) ? undefined : 'mode'
-    const what = info.size === entry.size ? await compareContent(path, entry, reader) : 'content'
-    return what ?? (isSealed(info, (entry.mode & 0o100) !== 0) ? undefined : 'mode')
+    // Check the type again, since the app may have replaced the file.
+    if (!handle.info.isFile()) return { what: 'type' }
+    const stamp = stampOf(handle.info)
+    const what = handle.info.size === entry.size ? await compareContent(handle.path, entry, reader) : 'content'
+    return what === undefined ? { stamp } : { what }
   } finally {
     handle.close()
   }

@@ -3,7 +3,7 @@ import { FleetError } from '../../../protocol/errors.ts'
 import type { Digest } from '../../../protocol/index.ts'
 import { MAX_ENTRIES, MAX_NAME_BYTES, MAX_PATH_BYTES } from '../../../protocol/tree/index.ts'
 import { bufferReader, type ContentReader, type Range, readRange } from './reader.ts'
-import { type TarHeader, tarHeaders } from './tar.ts'
+import { endOf, type TarHeader, tarHeaders } from './tar.ts'
 
 export interface FileEntry extends Range {
   readonly type: 'file'
@@ -25,16 +25,39 @@ export type Entry =
 export interface ImageLayout {
   readonly digest: Digest
   readonly size: number
+  /** The encoded chunk index. */
+  readonly index: Uint8Array
   readonly entries: 'tar' | readonly Entry[]
+}
+
+/** An entry, and the range of the image that determines it: in a tar, its headers, content and padding. */
+export interface Member {
+  readonly entry: Entry
+  readonly start: number
+  readonly end: number
 }
 
 /** Lists an image's entries in order. Throws `refused` for an entry that cannot be unpacked safely. */
 export async function* entriesOf(reader: ContentReader, entries: ImageLayout['entries']): AsyncGenerator<Entry> {
   if (entries !== 'tar') return yield* entries
-  let count = 0
-  for await (const header of tarHeaders(reader)) {
-    if (++count > MAX_ENTRIES) throw new FleetError('refused', `the image has more than ${MAX_ENTRIES} entries`)
-    yield entryOf(header)
+  for await (const { entry } of membersOf(reader, () => undefined)) yield entry
+}
+
+/** Like `entriesOf`, for a tar. `known` may supply the member that starts at an offset, which is then not read. */
+export async function* membersOf(
+  reader: ContentReader,
+  known: (start: number) => Member | undefined,
+): AsyncGenerator<Member> {
+  let headers: AsyncGenerator<TarHeader> | undefined
+  for (let start = 0, count = 1; ; count++) {
+    let member = known(start)
+    headers = member === undefined ? (headers ?? tarHeaders(reader, start)) : undefined
+    const header: TarHeader | undefined = headers && (await headers.next()).value
+    if (header !== undefined) member = { entry: entryOf(header), start, end: endOf(header) }
+    if (member === undefined) return
+    if (count > MAX_ENTRIES) throw new FleetError('refused', `the image has more than ${MAX_ENTRIES} entries`)
+    yield member
+    start = member.end
   }
 }
 

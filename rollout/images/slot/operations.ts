@@ -3,7 +3,7 @@ import type { Arrivals } from '../arrivals.ts'
 import { type ImageDifference, run as runDifference } from './difference.job.ts'
 import type { Donor } from './donor.ts'
 import { run as runDrift } from './drift.job.ts'
-import { type Drift, findDrift } from './drift.ts'
+import { type Drift, findDrift, type ListingUse } from './drift.ts'
 import { hasFewEntries, isSmall } from './small-work.ts'
 import { chunkCalls, type ImageSource, layoutOf } from './source.ts'
 import { run as runUnpack } from './unpack.job.ts'
@@ -44,18 +44,19 @@ export interface DriftOptions {
   readonly ignore: readonly string[]
   /** Awaited with the size of each read, to limit the I/O rate. */
   readonly throttle: (bytes: number) => Promise<void>
+  readonly listing?: ListingUse | undefined
 }
 
 /**
- * Compares a sealed slot with its image: content, types, links, modes, and missing or extra paths. The expected state
- * is read from the store's verified chunks, so no file next to the slot has to be trusted. Throws `not-found` if a
- * chunk is missing.
+ * Compares a sealed slot with its image: content, types, links, modes, and missing or extra paths. Unless a listing
+ * is used, the expected state is read from the store's verified chunks, so no file next to the slot has to be trusted.
+ * Throws `not-found` if a chunk that it needs is missing.
  */
 export async function driftOf(
   store: ImageSource,
   digest: Digest,
   directory: string,
-  { signal, ignore, throttle }: DriftOptions,
+  { signal, ignore, throttle, listing }: DriftOptions,
 ): Promise<Drift> {
   // Count each chunk twice for rate limiting, since the same bytes are also read from the slot.
   const calls = chunkCalls(store, {
@@ -63,7 +64,7 @@ export async function driftOf(
   })
   const image = await layoutOf(store, digest)
   const scan = isSmall(image) && hasFewEntries(directory) ? findDrift : runDrift
-  return scan({ image, directory, ignore }, calls, signal)
+  return scan({ image, directory, ignore, listing }, calls, signal)
 }
 
 /** Compares the unpacked content of two images, reading both in full. Throws `not-found` if a chunk is missing. */

@@ -87,21 +87,37 @@ export function openBeneath(
 export type WalkEntry = readonly [handle: PathHandle, path: string]
 
 /**
- * Yields every entry under `start`, then closes `start`. A directory is listed after it is yielded, and only if
- * `enters` accepts it. Paths longer than MAX_PATH_BYTES are skipped, which bounds the number of open descriptors.
+ * Yields every entry under `start`, then closes `start`. A directory is listed after it is yielded. Paths
+ * longer than MAX_PATH_BYTES are skipped, which bounds the number of open descriptors.
  */
-export function* walk(
-  start: PathHandle | undefined,
-  enters: (entry: WalkEntry) => boolean = () => true,
-  path = '',
-): Generator<WalkEntry> {
+export function* walk(start: PathHandle | undefined, path = ''): Generator<WalkEntry> {
   if (start === undefined) return
   try {
     yield [start, path]
-    if (!start.info.isDirectory() || !enters([start, path])) return
+    if (!start.info.isDirectory()) return
     for (const name of readdirSync(start.path, 'buffer')) {
       const below = path === '' ? name.toString() : `${path}/${name}`
-      if (below.length <= MAX_PATH_BYTES) yield* walk(start.child(name), enters, below)
+      if (below.length <= MAX_PATH_BYTES) yield* walk(start.child(name), below)
+    }
+  } finally {
+    start.close()
+  }
+}
+
+/** Like `walk`, but yields only the paths below `start`, and so needs to open only directories. */
+export function* pathsBelow(
+  start: PathHandle | undefined,
+  enters: (directory: PathHandle, path: string) => boolean,
+  path = '',
+): Generator<string> {
+  if (start === undefined) return
+  try {
+    if (!start.info.isDirectory() || !enters(start, path)) return
+    for (const child of readdirSync(start.path, { encoding: 'buffer', withFileTypes: true })) {
+      const below = path === '' ? child.name.toString() : `${path}/${child.name}`
+      if (below.length > MAX_PATH_BYTES) continue
+      yield below
+      if (child.isDirectory()) yield* pathsBelow(start.child(child.name), enters, below)
     }
   } finally {
     start.close()

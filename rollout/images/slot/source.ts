@@ -1,4 +1,4 @@
-import { CHUNK, type ChunkRef, type Digest, FleetError, sha256 } from '../../../protocol/index.ts'
+import { CHUNK, type ChunkRef, type Digest, encodeIndex, FleetError, sha256 } from '../../../protocol/index.ts'
 import type { Arrivals } from '../arrivals.ts'
 import { HEADROOM } from '../chunk-store.ts'
 import { aliasOf, layoutFiles, spansOf } from '../oci.ts'
@@ -23,8 +23,9 @@ export async function layoutOf(store: ImageSource, digest: Digest): Promise<Imag
   const image = store.image(digest)
   if (image === undefined) throw imageNotFound(digest)
   const { kind, size } = image.manifest
-  if (kind === 'tree') return { digest, size, entries: 'tar' }
-  return { digest, size, entries: kind === 'file' ? [fileAt('image', 0, size)] : await ociEntries(store, image) }
+  const entries =
+    kind === 'tree' ? 'tar' : kind === 'file' ? [fileAt('image', 0, size)] : await ociEntries(store, image)
+  return { digest, size, index: encodeIndex(image.index), entries }
 }
 
 const fileAt = (path: string, offset: number, size: number): Extract<Entry, { type: 'file' }> => ({

@@ -40,17 +40,23 @@ export interface TarHeader {
 
 type Overrides = Partial<Pick<TarHeader, 'name' | 'target'>>
 
-/** Yields each entry's header, with its extension headers applied. Throws `refused` for an invalid archive. */
-export async function* tarHeaders(reader: ContentReader): AsyncGenerator<TarHeader> {
+/** The offset at which an entry's padding ends. */
+export const endOf = ({ offset, size }: TarHeader): number => offset + Math.ceil(size / BLOCK) * BLOCK
+
+/**
+ * Yields each entry's header, with its extension headers applied. `from` is 0 or the end of an entry. Throws `refused`
+ * for an invalid archive.
+ */
+export async function* tarHeaders(reader: ContentReader, from = 0): AsyncGenerator<TarHeader> {
   const block = Buffer.alloc(BLOCK)
   let overrides: Overrides = {}
-  for (let at = 0, count = 0; at < reader.size;) {
+  for (let at = from, count = 0; at < reader.size;) {
     await fill(block, reader, at)
     at += BLOCK
     if (block[0] === 0 && block.every(byte => byte === 0)) continue
     if (++count > MAX_HEADERS) throw refused(`it has more than ${MAX_HEADERS} entries`)
     const header = headerOf(block, at)
-    at += Math.ceil(header.size / BLOCK) * BLOCK
+    at = endOf(header)
     if (at > reader.size) throw truncated()
     if (isExtension(header.type)) overrides = { ...overrides, ...(await overridesOf(header, reader)) }
     else {

@@ -1,5 +1,5 @@
 import { lstat, mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import * as z from 'zod'
 import { type Digest, LIMITS, parseDigest } from '../../../../protocol/index.ts'
 import { taintSchema } from '../../../../rollout/index.ts'
@@ -35,6 +35,9 @@ const stateSchema = z.object({
   previous: slotName.nullable(),
 })
 export type SlotState = z.infer<typeof stateSchema>
+
+/** The file with the listing of the slot in `directory`. It lies outside `slots/`, which holds only slots. */
+export const listingFileOf = (directory: string): string => join(directory, '../../listings', basename(directory))
 
 /** Which slot holds which image, in memory and in `slots.json`. */
 export class SlotTable {
