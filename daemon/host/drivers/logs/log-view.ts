@@ -1,5 +1,4 @@
-import { existsSync, statSync } from 'node:fs'
-import type { FileHandle } from 'node:fs/promises'
+import { type FileHandle, stat } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createSerialQueue, type SerialQueue } from '../../../base/serial-queue.ts'
 import { type Losses, readLosses } from './log-losses.ts'
@@ -113,6 +112,10 @@ export class LogView {
   }
 }
 
+/** Undefined if there is no such file. */
+export const inodeOf = async (path: string): Promise<number | undefined> =>
+  (await stat(path).catch(() => undefined))?.ino
+
 /** Queues that serialize this process's access to each log. The key is the path, because callers share no object. */
 const queues = new Map<string, { readonly queue: SerialQueue; users: number }>()
 
@@ -144,9 +147,9 @@ async function withView<T>(path: string, use: (view: LogView | undefined) => Pro
     try {
       const isLast = attempt === ROTATION.attempts
       const current = await openFiles(path)
-      if (current === undefined && (isLast || !existsSync(`${path}.1`))) return await use(undefined)
+      if (current === undefined && (isLast || (await inodeOf(`${path}.1`)) === undefined)) return await use(undefined)
       const [older, losses] = [await openFiles(`${path}.1`), await readLosses(path)]
-      const inode = statSync(path, { throwIfNoEntry: false })?.ino
+      const inode = await inodeOf(path)
       if (current !== undefined && (isLast || inode === (await current.file.stat()).ino)) {
         const rotated = older && (await scanSegment(older))
         return await use(new LogView(rotated, await scanSegment(current, rotated), losses))

@@ -1,29 +1,24 @@
-// The process that copies a program's output from standard input to its log:
-// `fleetd-log-writer.js PATH [--new-run] [--trial TRIAL_LOG]`. A separate process lets the program keep writing while
-// the daemon is down or busy.
-import { readSync } from 'node:fs'
-import { LogWriter } from './log-writer.ts'
-import { TrialWriter } from './trial-log.ts'
+// The log writer: one process that copies the output of all of a daemon's programs from their pipes to their logs. A
+// separate process lets the programs keep writing while the daemon is down or busy. It takes requests on descriptor 3,
+// one line of JSON each, and exits when the daemon has closed that and no pipe is left.
+import { Socket } from 'node:net'
+import { createInterface } from 'node:readline'
+import { startCopy } from './pipe-copy.ts'
+import type { WriterReply, WriterRequest } from './shared-writer.ts'
 
-/** The size of the read buffer, equal to the default capacity of a pipe. */
-const READ_BYTES = 64 * 1024
-
-// Ignore stop signals and exit only at end of input, so that the program's last lines survive a host shutdown.
+// Ignore stop signals, so that the programs' last lines survive a host shutdown.
 for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined)
 
-const [path = '', ...flags] = process.argv.slice(2)
-const trial = flags.includes('--trial') ? new TrialWriter(path, flags.at(-1)!) : undefined
-
-async function takeOver(): Promise<LogWriter> {
-  const writer = await LogWriter.open(path, flags.includes('--new-run'))
-  if (trial !== undefined) await writer.write(trial.takeRest())
-  return writer
+async function answer({ id, copy }: WriterRequest): Promise<WriterReply> {
+  try {
+    return { id, pid: copy === undefined ? process.pid : await startCopy(copy) }
+  } catch (error) {
+    return { id, error: (error as Error).message }
+  }
 }
 
-let writer = trial === undefined ? await takeOver() : undefined
-const buffer = Buffer.allocUnsafeSlow(READ_BYTES)
-for (let length = readSync(0, buffer); length > 0; length = readSync(0, buffer)) {
-  if (writer === undefined && !trial!.isOnTrial()) writer = await takeOver()
-  await (writer ?? trial!).write(buffer.subarray(0, length))
-}
-trial?.flush()
+// The daemon may die at any moment, which is no reason to stop.
+const daemon = new Socket({ fd: 3 }).on('error', () => undefined)
+createInterface({ input: daemon })
+  .on('error', () => undefined)
+  .on('line', line => void answer(JSON.parse(line)).then(reply => daemon.write(`${JSON.stringify(reply)}\n`)))

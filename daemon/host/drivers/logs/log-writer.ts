@@ -1,5 +1,4 @@
-import { closeSync, fchmodSync, fchownSync, fstatSync, ftruncateSync, openSync, writeFileSync } from 'node:fs'
-import { rename } from 'node:fs/promises'
+import { type FileHandle, open, rename } from 'node:fs/promises'
 import { type Losses, readLosses, saveLosses } from './log-losses.ts'
 import { endsMidLine, moveIndex, NEWLINE, saveIndex } from './log-segment.ts'
 import { countLines, withLog } from './log-view.ts'
@@ -17,7 +16,7 @@ export const lossNotice = (count: number): string =>
 
 /** Appends to a log, maintains its index and rotates it. Lines that cannot be written are counted and dropped. */
 export class LogWriter {
-  private file: number | undefined
+  private file: FileHandle | undefined
   private size = 0
   private stampedAt = Number.NEGATIVE_INFINITY
   private fileEndsMidLine = false
@@ -56,8 +55,9 @@ export class LogWriter {
     if (unwritten !== this.losses.unwritten) await this.setLosses({ unwritten })
   }
 
-  close(): void {
-    if (this.file !== undefined) closeSync(this.file)
+  /** Never rejects. */
+  async close(): Promise<void> {
+    await this.file?.close().catch(() => undefined)
     this.file = undefined
   }
 
@@ -78,11 +78,11 @@ export class LogWriter {
       const room = Math.max(0, MAX_LOG_BYTES - this.size)
       if (bytes.length > room) {
         const end = bytes.subarray(0, room).lastIndexOf(NEWLINE) + 1
-        if (end > 0) this.appendWhole(bytes.subarray(0, end))
+        if (end > 0) await this.appendWhole(bytes.subarray(0, end))
         left = bytes.subarray(end)
         await this.rotate()
       }
-      this.appendWhole(left)
+      await this.appendWhole(left)
       return Buffer.alloc(0)
     } catch {
       return left
@@ -90,13 +90,13 @@ export class LogWriter {
   }
 
   /** Writes all the bytes or none, so that the count of lost lines is exact. */
-  private appendWhole(bytes: Buffer): void {
+  private async appendWhole(bytes: Buffer): Promise<void> {
     // A second instance may have appended its lines.
-    this.size = fstatSync(this.file!).size
+    this.size = (await this.file!.stat()).size
     try {
-      writeFileSync(this.file!, bytes)
+      await this.file!.appendFile(bytes)
     } catch (error) {
-      ftruncateSync(this.file!, this.size)
+      await this.file!.truncate(this.size)
       throw error
     }
     this.size += bytes.length
@@ -105,7 +105,7 @@ export class LogWriter {
 
   /** Reopens the log file, in case an operator deleted it, and adds an index entry for the output so far. */
   private async reopen(): Promise<void> {
-    this.openFile()
+    await this.openFile()
     const stampCount = await withLog(this.path, async view => {
       this.fileEndsMidLine = await endsMidLine(view?.current)
       return view === undefined ? 0 : saveIndex(view.current)
@@ -114,15 +114,15 @@ export class LogWriter {
     if (stampCount >= MAX_STAMPS) await this.rotate()
   }
 
-  private openFile(): void {
-    this.close()
-    this.file = openSync(this.path, 'a', LOG_MODE)
-    const { size, uid } = fstatSync(this.file)
+  private async openFile(): Promise<void> {
+    await this.close()
+    this.file = await open(this.path, 'a', LOG_MODE)
+    const { size, uid } = await this.file.stat()
     this.size = size
     // Make root the owner of the file. Under fleetd 0.2 it belonged to the program's user.
     if (process.geteuid?.() !== 0 || uid === 0) return
-    fchownSync(this.file, 0, -1)
-    fchmodSync(this.file, LOG_MODE)
+    await this.file.chown(0, -1)
+    await this.file.chmod(LOG_MODE)
   }
 
   /** Rotates the log. During the rotation the current file is missing, and readers that find it missing retry. */
@@ -135,7 +135,7 @@ export class LogWriter {
       await moveIndex(this.path, `${this.path}.1`)
       await this.setLosses({ rotated })
     })
-    this.openFile()
+    await this.openFile()
     // Make the next append create the new index. Until then, readers derive the index header from the rotated file.
     this.stampedAt = Number.NEGATIVE_INFINITY
   }

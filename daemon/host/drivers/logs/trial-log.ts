@@ -1,9 +1,9 @@
 // Only one writer may index and rotate a log. While an app has two instances, the new one's writer therefore only
 // appends whole lines to it. It also copies them to a trial log, so that a failure can be shown without the old
 // instance's output. The daemon deletes the trial log once the old instance is gone, and the writer then takes over.
-import { closeSync, constants, existsSync, fstatSync, ftruncateSync, openSync, readSync, writeFileSync } from 'node:fs'
+import { constants, type FileHandle, open } from 'node:fs/promises'
 import { NEWLINE } from './log-segment.ts'
-import { countLines } from './log-view.ts'
+import { countLines, inodeOf } from './log-view.ts'
 import { LOG_MODE, lossNotice, MAX_LOG_BYTES } from './log-writer.ts'
 
 export const TRIAL_LOG = 'trial.log'
@@ -24,31 +24,31 @@ export class TrialWriter {
     private readonly trialLog: string,
   ) {}
 
-  isOnTrial(): boolean {
-    return existsSync(this.trialLog)
+  async isOnTrial(): Promise<boolean> {
+    return (await inodeOf(this.trialLog)) !== undefined
   }
 
-  /** Never throws. */
-  write(bytes: Buffer): void {
+  /** Never rejects. */
+  async write(bytes: Buffer): Promise<void> {
     const all = Buffer.concat([this.unfinished, bytes])
     const end = all.length > MAX_LINE_BYTES && !all.includes(NEWLINE) ? all.length : all.lastIndexOf(NEWLINE) + 1
     this.unfinished = all.subarray(end)
     if (end === 0) return
     const lines = all.subarray(0, end)
     // The trial log is never created here, since that would undo its deletion.
-    append(this.trialLog, 0, (file, size) => {
-      if (size > MAX_TRIAL_BYTES) ftruncateSync(file)
-      writeFileSync(file, lines)
+    await append(this.trialLog, 0, async (file, size) => {
+      if (size > MAX_TRIAL_BYTES) await file.truncate()
+      await file.appendFile(lines)
     })
     if (this.waiting.length > MAX_TRIAL_BYTES) this.lostLines += countLines(lines)
     else this.waiting = Buffer.concat([this.waiting, lines])
-    this.copyToLog(false)
+    await this.copyToLog(false)
   }
 
   /** Writes all that is left. Call at the end of the input. */
-  flush(): void {
-    if (this.unfinished.length > 0) this.write(Buffer.of(NEWLINE))
-    this.copyToLog(true)
+  async flush(): Promise<void> {
+    if (this.unfinished.length > 0) await this.write(Buffer.of(NEWLINE))
+    await this.copyToLog(true)
   }
 
   /** Returns what has not reached the log, for the writer that takes over. */
@@ -59,14 +59,14 @@ export class TrialWriter {
     return rest
   }
 
-  private copyToLog(isLastChance: boolean): void {
+  private async copyToLog(isLastChance: boolean): Promise<void> {
     if (this.waiting.length === 0) return
-    append(this.log, constants.O_CREAT, (file, size) => {
+    await append(this.log, constants.O_CREAT, async (file, size) => {
       const last = Buffer.of(NEWLINE)
-      if (size > 0) readSync(file, last, 0, 1, size - 1)
+      if (size > 0) await file.read(last, 0, 1, size - 1)
       const isMidLine = last[0] !== NEWLINE
       if (size >= MAX_UNROTATED_BYTES || (isMidLine && !isLastChance)) return
-      writeFileSync(file, Buffer.concat([Buffer.from(isMidLine ? '\n' : ''), this.backlog()]))
+      await file.appendFile(Buffer.concat([Buffer.from(isMidLine ? '\n' : ''), this.backlog()]))
       this.clearBacklog()
     })
   }
@@ -81,14 +81,15 @@ export class TrialWriter {
   }
 }
 
-function append(path: string, flags: number, write: (file: number, size: number) => void): void {
-  let file: number | undefined
+async function append(
+  path: string,
+  flags: number,
+  write: (file: FileHandle, size: number) => Promise<void>,
+): Promise<void> {
   try {
-    file = openSync(path, constants.O_RDWR | constants.O_APPEND | flags, LOG_MODE)
-    write(file, fstatSync(file).size)
+    await using file = await open(path, constants.O_RDWR | constants.O_APPEND | flags, LOG_MODE)
+    await write(file, (await file.stat()).size)
   } catch {
     // The lines stay in the backlog.
-  } finally {
-    if (file !== undefined) closeSync(file)
   }
 }

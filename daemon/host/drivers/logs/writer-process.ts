@@ -1,17 +1,17 @@
 import { closeSync, existsSync, openSync, realpathSync } from 'node:fs'
 import type { Logger } from 'pino'
 import { untilNextSecondMs } from '../../../base/every.ts'
-import { identify, isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
-import { pause, timeLimit } from '../../../base/time-limit.ts'
-import { spawnHelper } from '../process/helper.ts'
+import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
+import { pause, timeLimit, unlessAborted } from '../../../base/time-limit.ts'
 import { findByEnvironment } from '../process/process-group.ts'
-import { leadsTo, userOf } from '../process/process-table.ts'
-
-/** The environment variable by which a restarted daemon finds the log writer, without needing a record on disk. */
-const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
+import { leadsTo, processInfo, sendSignal, userOf } from '../process/process-table.ts'
+import { requestCopy, startSharedWriter, useSharedWriter } from './shared-writer.ts'
+import { HANDOVER_SIGNAL, PIPE_VARIABLE, STAND_IN_NAME } from './stand-in.ts'
 
 /** Limits the wait for the log writer to exit, because a stray child of the program can keep the pipe open. */
 const DRAIN = { pollMs: 2, timeoutMs: 2_000 }
+/** How long a program's start waits for the log writer. After that the program starts, and the pipe keeps its output. */
+const START_WAIT_MS = 2_000
 
 /** Finds a pipe's log writer. Checks its user and input too, because any process can set PIPE_VARIABLE. */
 const findWriter = (pipe: string): Promise<ProcessIdentity | undefined> =>
@@ -21,9 +21,14 @@ const findWriter = (pipe: string): Promise<ProcessIdentity | undefined> =>
     async pid => (await userOf(pid)) === process.getuid?.() && leadsTo(pid, 'fd/0', pipe),
   )
 
-/** Keeps exactly one log writer reading a pipe. The writer outlives the daemon, and exits at end of input. */
+/**
+ * Keeps exactly one log writer reading a pipe. The process that it watches outlives the daemon, and exits at end of
+ * input: it is the pipe's stand-in (stand-in.ts), or a writer that fleetd 0.3 started for this pipe alone.
+ */
 export class WriterProcess {
   private process: ProcessIdentity | undefined
+  /** Whether `process` was started during the current supervision, and so belongs to this daemon's log writer. */
+  private isOwn = false
   private supervision: { readonly stop: AbortController; readonly done: Promise<void> } | undefined
 
   constructor(
@@ -38,10 +43,17 @@ export class WriterProcess {
     // Hold the pipe open, so that the log writer sees no end of input and buffered output is not discarded.
     const held = openSync(this.pipe, 'r+')
     const stop = new AbortController()
+    const leave = useSharedWriter()
+    this.isOwn = false
     const started = this.ensureRunning(isNewRun)
-    const done = started.then(() => this.watch(stop.signal)).finally(() => closeSync(held))
+    const done = started
+      .then(() => this.watch(stop.signal))
+      .finally(() => {
+        leave()
+        closeSync(held)
+      })
     this.supervision = { stop, done }
-    await started
+    await unlessAborted(started, timeLimit(START_WAIT_MS))
   }
 
   async release(): Promise<void> {
@@ -61,9 +73,31 @@ export class WriterProcess {
    */
   private async watch(signal: AbortSignal): Promise<void> {
     for (await pause(untilNextSecondMs(), signal); !signal.aborted; await pause(untilNextSecondMs(), signal)) {
-      if (await this.isRunning()) continue
-      this.log.warn("the process that writes the program's log is not running; starting it again")
+      if (!(await this.isRunning()))
+        this.log.warn("the process that writes the program's log is not running; starting it again")
+      else if (this.isDueForHandover()) await this.askForHandover(signal)
+      else continue
       await this.ensureRunning(false)
+    }
+  }
+
+  /**
+   * An earlier daemon's log writer gives up its pipes, so that it exits and a host is left with one, of this version. A
+   * pipe on trial stays, because its writer holds back unfinished lines. A writer of fleetd 0.3 cannot be asked.
+   */
+  private isDueForHandover(): boolean {
+    return !this.isOwn && processInfo(this.process!.pid)?.name === STAND_IN_NAME && !existsSync(this.trialLog)
+  }
+
+  private async askForHandover(signal: AbortSignal): Promise<void> {
+    try {
+      // The earlier writer keeps the pipe until the new one is known to work.
+      await unlessAborted(startSharedWriter(), signal)
+      if (signal.aborted || !(await this.isRunning())) return
+      sendSignal(this.process!.pid, HANDOVER_SIGNAL)
+      await this.drained()
+    } catch (error) {
+      this.log.error({ err: error }, "cannot start the process that writes the program's log")
     }
   }
 
@@ -78,25 +112,12 @@ export class WriterProcess {
       const pipe = realpathSync(this.pipe)
       // The first time, look for a writer left by an earlier daemon.
       this.process = this.process === undefined ? await findWriter(pipe) : undefined
-      this.process ??= await this.start(pipe, isNewRun)
+      if (this.process !== undefined) return
+      const trialLog = existsSync(this.trialLog) ? this.trialLog : undefined
+      this.process = await requestCopy({ pipe, log: this.logFile, trialLog, isNewRun })
+      this.isOwn = true
     } catch (error) {
       this.log.error({ err: error }, "cannot start the process that writes the program's log")
-    }
-  }
-
-  private async start(pipe: string, isNewRun: boolean): Promise<ProcessIdentity | undefined> {
-    const input = openSync(pipe, 'r')
-    try {
-      const trial = existsSync(this.trialLog) ? ['--trial', this.trialLog] : []
-      const args = [this.logFile, ...(isNewRun ? ['--new-run'] : []), ...trial]
-      const child = await spawnHelper('fleetd-log-writer.js', args, { [PIPE_VARIABLE]: pipe }, [
-        input,
-        'ignore',
-        'ignore',
-      ])
-      return await identify(child.pid!)
-    } finally {
-      closeSync(input)
     }
   }
 }

@@ -110,8 +110,8 @@ interface ProgramInit {
 }
 
 /**
- * Runs a program under the supervisor state machine. The program has its own session and log writer, so it outlives the
- * daemon. The program's pid is saved to disk, so that a restarted daemon can adopt it.
+ * Runs a program under the supervisor state machine. The program has its own session, and another process writes its
+ * log, so it outlives the daemon. The program's pid is saved to disk, so that a restarted daemon can adopt it.
  */
 export function createProgram(init: ProgramInit): Program {
   const { directory, colour = 'blue', log, now } = init

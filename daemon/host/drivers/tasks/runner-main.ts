@@ -71,6 +71,8 @@ async function run(spec: TaskSpec): Promise<RunResult> {
     const message = Buffer.from(`fleetd: cannot start the command: ${(error as Error).message}\n`)
     await (log === undefined ? writeSync(ATTACHED_FDS.stderr, message) : log.write(message))
     return { outcome: 'not-started', code: null }
+  } finally {
+    await log?.close()
   }
 }
 

@@ -1,6 +1,6 @@
 import { appendFileSync, closeSync, openSync, statSync, utimesSync, writeFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { withLog } from '../../../../daemon/host/drivers/index.ts'
 import { indexAndRotate } from '../../../../daemon/host/drivers/logs/legacy/direct-log.ts'
 import { LogWriter, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/logs/log-writer.ts'
@@ -93,6 +93,7 @@ describe('log pagination', () => {
 
   it('reports how many of the requested lines were lost to rotation', async () => {
     const writer = await LogWriter.open(path, true)
+    onTestFinished(() => writer.close())
     let written = 0
     const writeLines = async (count: number): Promise<void> => {
       for (const end = written + count; written < end;)

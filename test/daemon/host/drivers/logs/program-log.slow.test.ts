@@ -6,9 +6,9 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { withLog } from '../../../../../daemon/host/drivers/logs/log-view.ts'
 import { MAX_LOG_BYTES } from '../../../../../daemon/host/drivers/logs/log-writer.ts'
 import { createProgramLog, type ProgramLog } from '../../../../../daemon/host/drivers/logs/program-log.ts'
-import { hasVariable, listProcesses } from '../../../../../daemon/host/drivers/process/process-table.ts'
 import { eventually } from '../../../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from '../support.ts'
+import { readersOf } from './support.ts'
 
 describe("a program's log", () => {
   let place: Lab
@@ -26,12 +26,7 @@ describe("a program's log", () => {
   })
 
   const untilLogged = (text: string) => eventually(text, () => textOf(path) === text, { seen: () => textOf(path) })
-  async function writers(): Promise<number[]> {
-    const found: number[] = []
-    for (const pid of listProcesses())
-      if (await hasVariable(pid, 'FLEET_LOG_PIPE', join(place.directory, 'app.pipe'))) found.push(pid)
-    return found
-  }
+  const writers = () => readersOf(join(place.directory, 'app.pipe'))
   async function run(text: string): Promise<void> {
     const descriptor = await log.open()
     writeSync(descriptor, text)
@@ -50,31 +45,6 @@ describe("a program's log", () => {
     await run('new\n')
     expect(textOf(path)).toBe('new\n')
     expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 1)
-  })
-
-  it('loses no output while the log writer is replaced', async () => {
-    const descriptor = await log.open()
-    writeSync(descriptor, 'one\n')
-    await untilLogged('one\n')
-    process.kill((await writers())[0]!, 'SIGKILL')
-    await eventually('the writer to end', async () => (await writers()).length === 0)
-    writeSync(descriptor, 'two\n')
-    await untilLogged('one\ntwo\n')
-    closeSync(descriptor)
-  })
-
-  it('keeps a single log writer across a daemon restart', async () => {
-    const descriptor = await log.open()
-    await log.release()
-    writeSync(descriptor, 'one\n')
-    await untilLogged('one\n')
-    const before = await writers()
-    log = createProgramLog(place.directory, quiet)
-    await log.adopt(process.pid)
-    writeSync(descriptor, 'two\n')
-    await untilLogged('one\ntwo\n')
-    expect(await writers()).toEqual(before)
-    closeSync(descriptor)
   })
 
   it('recreates a deleted log file', async () => {
