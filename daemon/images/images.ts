@@ -155,7 +155,7 @@ function createContent(init: ImagesInit, fetcher: ImageFetcher, recent: RecentDo
         const arrivals = recent.of(digest)
         // Make room first, because filling the disk would also break writes to the ledger and the database.
         await init.makeRoomBeside(bytesOnDisk(image) + (arrivals?.missingBytes() ?? 0))
-        await unpackImage(store, digest, directory, { signal, donor, arrivals })
+        return unpackImage(store, digest, directory, { signal, donor, arrivals })
       }),
   }
 }

@@ -9,6 +9,7 @@ import type {
   ImageCatalog,
   ImageFiles,
   StoredImage,
+  Unpacked,
 } from '../../rollout/index.ts'
 import type { Network } from '../network/index.ts'
 import type { Retention } from './retention.ts'
@@ -100,7 +101,7 @@ export interface ImageContent {
     image: Digest,
     options: { signal: AbortSignal; repair: boolean; onProgress?: (bytes: number) => void },
   ): Promise<{ chunks: number; bad: Digest[]; missing: Digest[]; repaired: number }>
-  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
+  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<Unpacked>
   readonly files: ImageFiles
 }
 

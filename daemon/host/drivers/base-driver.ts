@@ -11,7 +11,7 @@ import {
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
-import { type Donor, type ImageFiles, makeWritable } from '../../../rollout/index.ts'
+import { type ImageFiles, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
 import { type CheckPlan, HealthMonitor, type HealthReport } from './checks/monitor.ts'
@@ -20,7 +20,7 @@ import type { ActiveSettings, Driver, FlipOptions, HookAnswer, OverlapSteps, Sys
 import { fixedSettings, notRemovable } from './driver.ts'
 import { drainWithin, runLayerHook } from './hooks.ts'
 import type { ProgramState } from './program-state.ts'
-import type { Sharing } from './slots/slot-writer.ts'
+import type { Sharing, Unpack } from './slots/slot-writer.ts'
 import { createSlots, type Slots } from './slots/slots.ts'
 import { createStepQueues } from './step-queues.ts'
 
@@ -103,6 +103,8 @@ export interface DriverRunner {
   resume?(): Promise<void>
   /** Prepares an image after it is unpacked and before its slot is made read-only. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
+  /** Whether `prepare` may write to the slot. Otherwise it finds the files read-only, and must leave them alone. */
+  readonly prepareWrites?: boolean
   /** Returns the program's state. `run` changes with each start, so that earlier check results can be discarded. */
   state(): ProgramState & { readonly run: number }
   hasExitedUnnoticed?(): Promise<boolean>
@@ -222,9 +224,11 @@ export function createBaseDriver(
       queues.stage(signal, async either => {
         if (digest === INSTALLED_SYSTEM) return assertRestorable(runner, layer)
         await runner.perImage?.verify(digest, either)
-        const fill = async (target: string, donor?: Donor): Promise<void> => {
-          await unpack(target, either, donor)
+        const fill: Unpack = async (target, donor) => {
+          const unpacked = await unpack(target, either, donor)
+          if (runner.prepareWrites === true) await makeWritable(target)
           await runner.prepare?.(digest, target, either)
+          return runner.prepareWrites === true ? undefined : unpacked
         }
         await slots.fill(digest, fill, either, await runner.perImage?.sharing(digest))
       }),

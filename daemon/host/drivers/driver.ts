@@ -14,6 +14,7 @@ import type { DataControl } from './data/control.ts'
 import type { MeteredApp } from './metered.ts'
 import type { PrivateInstance } from './private-network.ts'
 import type { ProgramState } from './program-state.ts'
+import type { Unpack, UnpackResult } from './slots/slot-writer.ts'
 import type { Tasks } from './tasks/tasks.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -47,7 +48,7 @@ export interface FlipOptions {
    * Unpacks the image again. Used to repair a slot if a program has used its writable paths, or if files that it shares
    * with another slot were modified.
    */
-  readonly unpack?: (directory: string, donor?: Donor) => Promise<void>
+  readonly unpack?: Unpack
 }
 
 export interface ReleasedService extends Omit<RunSettings['services'][string], 'port' | 'checks'> {
@@ -137,7 +138,7 @@ export interface DriverSteps {
    */
   stage(
     image: { digest: Digest },
-    unpack: (directory: string, signal: AbortSignal, donor?: Donor) => Promise<void>,
+    unpack: (directory: string, signal: AbortSignal, donor?: Donor) => Promise<UnpackResult>,
     signal: AbortSignal,
     onProgress?: (fraction: number) => void,
   ): Promise<void>

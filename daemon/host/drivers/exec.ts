@@ -107,6 +107,10 @@ class ExecRunner implements DriverRunner {
   async stop(): Promise<void> {}
   async restart(): Promise<void> {}
 
+  get prepareWrites(): boolean {
+    return this.config.prepare !== undefined
+  }
+
   prepare(image: Digest, cwd: string, signal: AbortSignal): Promise<void> {
     return runInstallCommand(this.config.prepare, { name: 'prepare', signal, ...this.shell(image, cwd) })
   }

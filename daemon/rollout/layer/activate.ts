@@ -1,5 +1,5 @@
 import { type Digest, type Millis, toFleetError } from '../../../protocol/index.ts'
-import type { Donor, ReplacementInput } from '../../../rollout/index.ts'
+import type { ReplacementInput } from '../../../rollout/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
 import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
 import type { LayerAudit } from './audit.ts'
@@ -191,7 +191,7 @@ export function flipOptions(
   image: Digest,
   signal: AbortSignal,
 ): FlipOptions {
-  const unpack = (directory: string, donor?: Donor): Promise<void> => images.unpack(image, directory, signal, donor)
+  const unpack: FlipOptions['unpack'] = (directory, donor) => images.unpack(image, directory, signal, donor)
   if (intent?.act !== 'replace') return { unpack }
   const own = planOf(intent.plan)
   const isForward = intent.kind === 'replace' && intent.failure === null

@@ -9,7 +9,7 @@ import {
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'
-import { type Conditions, type Donor, isOver, phaseOfPlan } from '../../../rollout/index.ts'
+import { type Conditions, type Donor, isOver, phaseOfPlan, type Unpacked } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -38,7 +38,7 @@ export interface LayerImages {
    * Throws `refused` if the host has no room for another app.
    */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
-  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
+  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<Unpacked>
   /** `name:version`, or null if this node lacks the manifest. */
   labelOf(image: Digest): string | null
   /** Returns the image's requirements and whether it is reversible. Undefined if this node lacks the manifest. */

@@ -76,6 +76,9 @@ export const hasContent = (file: number, reader: ContentReader, entry: FileEntry
     return piece.compare(scratch, 0, readSync(file, scratch, 0, piece.byteLength, position)) === 0
   })
 
+/** A file's mode in a sealed slot. The owner keeps read access, which is needed to run, scan and sync the slot. */
+export const sealedModeOf = ({ mode }: FileEntry): number => (mode & 0o555) | 0o400
+
 export const isBelowAny = (path: string, roots: readonly string[]): boolean =>
   roots.some(root => path === root || path.startsWith(`${root}/`))
 

@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, rmSync, type Stats, writeFileSync } from 'node
 import { dirname } from 'node:path'
 import { hasExactCtime } from '../../../protocol/tree/index.ts'
 import { ChunkMap, lastAtMost } from './chunk-map.ts'
-import { type Entry, type ImageLayout, type Member, membersOf } from './entries.ts'
+import { type Entry, type FileEntry, type ImageLayout, type Member, membersOf } from './entries.ts'
 import type { ContentReader } from './reader.ts'
 
 const FORMAT = 1
@@ -37,8 +37,9 @@ export function stampOf({ ino, mtimeMs, ctimeMs }: Stats): Stamp | undefined {
 export const hasStamp = (info: Stats, stamp: Stamp | undefined): boolean =>
   stamp !== undefined && stamp === stampOf(info)
 
-/** The mtime for a new file, in seconds. It lies in the past, so that even a write in the same tick changes it. */
-export const recentMtime = (): number => (Date.now() - 2 * TICK_MS) / 1000
+/** The mtime for a new file, in seconds. It is never the present, so that even a write in the same tick changes it. */
+export const mtimeOf = ({ mtimeSeconds }: FileEntry): number =>
+  mtimeSeconds > 0 ? mtimeSeconds : (Date.now() - 2 * TICK_MS) / 1000
 
 interface Head {
   readonly format: number

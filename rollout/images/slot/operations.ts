@@ -7,7 +7,7 @@ import { type Drift, findDrift, type ListingUse } from './drift.ts'
 import { hasFewEntries, isSmall } from './small-work.ts'
 import { chunkCalls, type ImageSource, layoutOf } from './source.ts'
 import { run as runUnpack } from './unpack.job.ts'
-import { unpack } from './unpack.ts'
+import { type Unpacked, unpack } from './unpack.ts'
 
 interface UnpackOptions {
   readonly signal: AbortSignal
@@ -20,8 +20,9 @@ interface UnpackOptions {
 }
 
 /**
- * Unpacks an image into an empty directory: a tree as it is, a single file under the name `image`, and a container
- * image as an OCI image layout. Call `seal` to make the result durable. Nothing is written outside the directory.
+ * Unpacks an image into a directory: a tree as it is, a single file under the name `image`, and a container image as an
+ * OCI image layout. The directory must be empty, unless the donor has a `trash`. Call `seal` to make the result durable.
+ * No entry is written outside the directory.
  * Throws `refused` for an entry that escapes the directory, has an unsupported type, is a duplicate, precedes its
  * parent, or has a name that is too long or not UTF-8.
  */
@@ -30,12 +31,12 @@ export async function unpackImage(
   digest: Digest,
   directory: string,
   { signal, donor, arrivals }: UnpackOptions,
-): Promise<void> {
+): Promise<Unpacked> {
   // Wait for the first chunk, because a container image's layout is read from its first blob.
   await arrivals?.until(store.image(digest)?.index.slice(0, 1) ?? [], signal)
   const image = await layoutOf(store, digest)
   const calls = chunkCalls(store, { arrivals, before: chunks => arrivals?.until(chunks, signal) })
-  await (isSmall(image) ? unpack : runUnpack)({ image, directory, donor }, calls, signal)
+  return (isSmall(image) ? unpack : runUnpack)({ image, directory, donor }, calls, signal)
 }
 
 export interface DriftOptions {

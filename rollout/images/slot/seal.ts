@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process'
 import { lstat } from 'node:fs/promises'
 import { run } from './seal.job.ts'
-import { hasFewEntries } from './small-work.ts'
+import type { Changes } from './slot-builder.ts'
+import { FEW_ENTRIES, hasFewEntries } from './small-work.ts'
 import { runTask, type Task } from './tree-tasks.ts'
 
 // Operations on a whole directory tree. They never follow symbolic links, and do nothing if the tree is missing.
@@ -14,13 +15,25 @@ const isMissing = (root: string): Promise<boolean> =>
 
 async function start(task: Task, signal = new AbortController().signal): Promise<boolean> {
   if (await isMissing(task.root)) return false
-  const copiesFiles = task.action === 'unshare' || task.action === 'open'
-  return (await (!copiesFiles && hasFewEntries(task.root) ? runTask : run)(task, {}, signal)) === true
+  return (await (isQuick(task) ? runTask : run)(task, {}, signal)) === true
 }
 
-/** Makes a tree read-only, since a slot must never be edited, and syncs it to disk. Rejects if aborted. */
-export async function seal(root: string, signal: AbortSignal): Promise<{ readonly hasPrivateFiles: boolean }> {
-  return { hasPrivateFiles: await start({ action: 'seal', root }, signal) }
+function isQuick(task: Task): boolean {
+  if (task.action === 'seal-changes') return task.changes.directories.length <= FEW_ENTRIES
+  return task.action !== 'unshare' && task.action !== 'open' && hasFewEntries(task.root)
+}
+
+/**
+ * Makes a tree read-only, since a slot must never be edited, and syncs it to disk. Given the `changes` of unpacking,
+ * it visits only those. Rejects if aborted.
+ */
+export async function seal(
+  root: string,
+  signal: AbortSignal,
+  changes?: Changes,
+): Promise<{ readonly hasPrivateFiles: boolean }> {
+  const task: Task = changes === undefined ? { action: 'seal', root } : { action: 'seal-changes', root, changes }
+  return { hasPrivateFiles: await start(task, signal) }
 }
 
 /** Makes a sealed tree removable, and revokes other users' access where the daemon has permission to. */

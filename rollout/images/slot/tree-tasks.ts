@@ -8,12 +8,14 @@ import { promisify } from 'node:util'
 import { isPrivate } from '../../../protocol/tree/index.ts'
 import { parentOf } from './entries.ts'
 import { openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
+import type { Changes } from './slot-builder.ts'
 import { FEW_ENTRIES } from './small-work.ts'
 import { SparseWriter } from './sparse.ts'
 
 /** An operation on a directory tree. Each action is documented in seal.ts. */
 export type Task = { readonly root: string } & (
   | { readonly action: 'seal' | 'unseal' | 'unshare' | 'open' }
+  | { readonly action: 'seal-changes'; readonly changes: Changes }
   | { readonly action: 'chown'; readonly uid: number; readonly gid: number }
   | { readonly action: 'find-edit'; readonly sinceMs: number }
 )
@@ -27,6 +29,7 @@ export async function runTask(task: Task, _daemon: object, signal: AbortSignal):
   signal.throwIfAborted()
   if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
   if (task.action === 'seal') return seal(root)
+  if (task.action === 'seal-changes') return sealChanges(root, task.changes)
   if (task.action === 'chown') chownFiles(root, task.uid, task.gid)
   else await { unseal, unshare, open }[task.action](root)
   return undefined
@@ -53,6 +56,15 @@ async function seal(root: string): Promise<boolean> {
   return hasPrivateFiles
 }
 
+/** Like `seal`. Plain paths are safe here, since only the daemon can write to a slot that was just unpacked. */
+async function sealChanges(root: string, { directories, files, hasPrivateFiles }: Changes): Promise<boolean> {
+  for (const path of directories) fs.chmodSync(`${root}/${path}`, fs.lstatSync(`${root}/${path}`).mode & 0o555)
+  const changed = [...files, ...directories]
+  if (changed.length > FEW_ENTRIES) await makeDurable(root, changed.length)
+  else for (const path of changed) await syncEntry(`${root}/${path}`)
+  return hasPrivateFiles
+}
+
 /**
  * Calls syncfs(2) through `sync -f`, as Node has no binding for it. Returns false on failure, and on Linux before 5.8,
  * whose syncfs does not report write errors.
@@ -74,11 +86,13 @@ async function makeDurable(root: string, changedEntries: number): Promise<void> 
 }
 
 async function syncEntries(root: string): Promise<void> {
-  for (const [{ path, info }] of walk(PathHandle.open(root))) {
-    if (!info.isFile() && !info.isDirectory()) continue
-    const file = fs.openSync(path, 'r')
-    await fsync(file).finally(() => fs.closeSync(file))
-  }
+  for (const [{ path, info }] of walk(PathHandle.open(root)))
+    if (info.isFile() || info.isDirectory()) await syncEntry(path)
+}
+
+async function syncEntry(path: string): Promise<void> {
+  const file = fs.openSync(path, 'r')
+  await fsync(file).finally(() => fs.closeSync(file))
 }
 
 function unseal(root: string): void {

@@ -1,20 +1,24 @@
-import { chmodSync, fchmodSync, futimesSync, mkdirSync, openSync, symlinkSync, utimesSync } from 'node:fs'
+import { fchmodSync, fstatSync, futimesSync, openSync } from 'node:fs'
 import { FleetError } from '../../../protocol/errors.ts'
-import { isPrivate } from '../../../protocol/tree/index.ts'
 import { type Donor, DonorFiles } from './donor.ts'
 import {
   type Entry,
-  entriesOf,
   type FileEntry,
   type ImageLayout,
   parentOf,
   readContent,
   refusedPath,
+  sealedModeOf,
 } from './entries.ts'
+import { Listing, ListingWriter, listedMembersOf, mtimeOf, REREAD_AFTER_MS, type Stamp, stampOf } from './listing.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
+import { type Changes, SlotBuilder } from './slot-builder.ts'
 import { TimeSlices } from './small-work.ts'
 import { SparseWriter } from './sparse.ts'
 import { WriteBehind } from './write-behind.ts'
+
+/** The age up to which a donor's listing is trusted. It leaves the drift scan time to renew the listing. */
+const MAX_LISTING_AGE_MS = 2 * REREAD_AFTER_MS
 
 interface Unpacking {
   readonly image: ImageLayout
@@ -22,27 +26,40 @@ interface Unpacking {
   readonly donor: Donor | undefined
 }
 
+export interface Unpacked {
+  readonly changes: Changes
+  /** The slot's listing, to be saved once the slot is sealed. */
+  readonly listing: Uint8Array
+}
+
 export async function unpack(
   { image, directory, donor }: Unpacking,
   store: ChunkCalls,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<Unpacked> {
   const reader = new ImageReader(image.digest, image.size, store, signal)
+  const known = Listing.load(donor?.listing, image, MAX_LISTING_AGE_MS)
+  const listing = new ListingWriter(directory, image, known)
   const donated = donor && new DonorFiles(donor, reader)
+  const slot = new SlotBuilder(directory, donor?.trash)
   const disk = new WriteBehind()
   const made = new Map<string, Entry['type']>([['', 'directory']])
   const slices = new TimeSlices()
-  for await (const entry of entriesOf(reader, image.entries)) {
-    if (slices.isOver) await slices.next()
+  for await (const member of listedMembersOf(reader, image, known)) {
+    if (slices.isOver) await slices.next().then(() => signal.throwIfAborted())
+    const { entry, stamp } = member
     assertPlace(entry.path, made)
     made.set(entry.path, entry.type)
-    const target = `${directory}/${entry.path}`
-    if (entry.type === 'symlink') symlinkSync(entry.target, target)
-    else if (entry.type === 'directory') makeDirectory(target, entry.mode)
-    else if (donated === undefined || !(await donated.take(entry, target))) await writeFile(target, entry, reader, disk)
-    else if (donor?.how === 'move') renew(target, entry)
+    const isPlaced = slot.place(entry, old => entry.type === 'file' && donated?.isLinked(old, entry, stamp) === true)
+    if (isPlaced || entry.type !== 'file') listing.add(member, stamp)
+    else {
+      const target = `${directory}/${entry.path}`
+      const taken = await donated?.take(entry, stamp, target)
+      listing.add(member, taken === undefined ? await writeFile(target, entry, reader, disk) : taken.stamp)
+    }
   }
   await disk.finish()
+  return { changes: slot.finish(made), listing: listing.finish() }
 }
 
 /** Rejects a duplicate path, or one whose parent is not a directory. `made` lists every entry unpacked so far. */
@@ -55,32 +72,23 @@ function assertPlace(path: string, made: ReadonlyMap<string, Entry['type']>): vo
   throw refusedPath(path, isLink ? 'leads through a symbolic link' : 'has no parent directory in the image')
 }
 
-// The functions below set modes with a separate chmod, so that the umask does not apply.
-
-function makeDirectory(path: string, mode: number): void {
-  mkdirSync(path, 0o700)
-  if (!isPrivate('directory', mode)) chmodSync(path, 0o755)
-}
-
-async function writeFile(path: string, entry: FileEntry, reader: ContentReader, disk: WriteBehind): Promise<void> {
+async function writeFile(
+  path: string,
+  entry: FileEntry,
+  reader: ContentReader,
+  disk: WriteBehind,
+): Promise<Stamp | undefined> {
   const file = openSync(path, 'wx', 0o600)
   try {
     const writer = new SparseWriter(file)
     await readContent(reader, entry, piece => writer.append(piece))
     writer.finish()
-    fchmodSync(file, entry.mode & 0o755)
-    if (entry.mtimeSeconds > 0) futimesSync(file, entry.mtimeSeconds, entry.mtimeSeconds)
+    // Set the final mode now, since a later chmod would change the stamp.
+    fchmodSync(file, sealedModeOf(entry))
+    const mtime = mtimeOf(entry)
+    futimesSync(file, mtime, mtime)
+    return stampOf(fstatSync(file))
   } finally {
     disk.close(file, entry.size)
   }
-}
-
-/**
- * Resets the mode and mtime of a file moved from an old slot. A release in between may have had different content at
- * this path, and keeping the old mtime would hide the change from caches.
- */
-function renew(path: string, { mode, mtimeSeconds }: FileEntry): void {
-  const time = mtimeSeconds > 0 ? mtimeSeconds : Date.now() / 1000
-  chmodSync(path, mode & 0o755)
-  utimesSync(path, time, time)
 }

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import * as fs from 'node:fs'
+import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import type { ImageSource } from '../../../rollout/images/slot/source.ts'
@@ -58,7 +59,7 @@ export async function imageLab() {
 /** Changes a byte of a sealed file in place, and restores its mode and its exact mtime. */
 export function editSecretly(file: string): void {
   const { mode } = fs.statSync(file)
-  const times = `${file.split('/slot')[0]}/times`
+  const times = join(fs.mkdtempSync(join(tmpdir(), 'fleetd-times-')), 'times')
   execFileSync('touch', ['-r', file, times])
   fs.chmodSync(file, 0o644)
   const content = fs.readFileSync(file)
@@ -66,4 +67,5 @@ export function editSecretly(file: string): void {
   fs.writeFileSync(file, content)
   fs.chmodSync(file, mode)
   execFileSync('touch', ['-r', times, file])
+  fs.rmSync(dirname(times), { recursive: true })
 }

@@ -62,7 +62,7 @@ test('round-trips a directory with long names, symlinks and empty files', async 
   const bytes = await bytesOf((await readDirectory(source, signal)).bytes())
   const slot = await unpack(bytes)
   expect(await readFile(join(slot, deep, 'file'), 'utf8')).toBe('content')
-  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o755)
+  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o555)
   expect(await readlink(join(slot, 'zone'))).toBe('/etc/localtime')
   expect(Buffer.compare(await bytesOf((await readDirectory(slot, signal)).bytes()), bytes)).toBe(0)
 })

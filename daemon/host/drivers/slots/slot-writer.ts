@@ -2,9 +2,18 @@ import { randomUUID } from 'node:crypto'
 import { chmod, mkdir, readdir, rename } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { type Digest, toFleetError } from '../../../../protocol/index.ts'
-import { type Donor, erase, isEditedSince, seal, unshare } from '../../../../rollout/index.ts'
+import {
+  type Donor,
+  deleteListing,
+  erase,
+  isEditedSince,
+  saveListing,
+  seal,
+  type Unpacked,
+  unshare,
+} from '../../../../rollout/index.ts'
 import { syncDirectory } from '../../../base/state/index.ts'
-import { type SlotTable, victim, without, withSlot } from './slot-state.ts'
+import { listingFileOf, type SlotTable, victim, without, withSlot } from './slot-state.ts'
 
 const ASIDE = 'aside-'
 
@@ -13,7 +22,11 @@ const ASIDE = 'aside-'
  */
 export type Sharing = Pick<Donor, 'except'>
 
-export type Unpack = (directory: string, donor?: Donor) => Promise<void>
+/** Nothing if it is not known what the directory holds. All of it is then sealed, and it gets no listing. */
+// biome-ignore lint/suspicious/noConfusingVoidType: `undefined` would not accept a function without a result.
+export type UnpackResult = Unpacked | void
+
+export type Unpack = (directory: string, donor?: Donor) => Promise<UnpackResult>
 
 /** Changes what the slots hold. */
 export interface SlotWriter {
@@ -45,14 +58,20 @@ export interface SlotWriter {
 
 export function createSlotWriter(table: SlotTable): SlotWriter {
   const { root, path } = table
-  const { moveAside, remove, write, writeMoved, sealedPublic } = slotDirectories(table)
+  const { moveAside, remove, write, patch, writeMoved, sealedPublic } = slotDirectories(table)
   let filling: string | undefined
 
   /**
    * Fills a slot, hard-linking unchanged files from the current slot. Returns false if the current slot's files are, or
-   * become, unsafe to share.
+   * become, unsafe to share. `put` is `write` or `patch`.
    */
-  const writeLinked = async (slot: string, unpack: Unpack, signal: AbortSignal, sharing: Sharing): Promise<boolean> => {
+  const writeLinked = async (
+    put: typeof patch,
+    slot: string,
+    unpack: Unpack,
+    signal: AbortSignal,
+    sharing: Sharing,
+  ): Promise<boolean> => {
     const from = table.state.current
     if (from === null || !table.isClean(from)) return false
     await table.commit(now =>
@@ -60,7 +79,12 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
         ? withSlot(now, from, { sharedAt: Date.now() })
         : now,
     )
-    await write(slot, unpack, signal, { ...sharing, directory: path(from), how: 'link' })
+    await put(slot, unpack, signal, {
+      ...sharing,
+      directory: path(from),
+      how: 'link',
+      listing: listingFileOf(path(from)),
+    })
     return table.isClean(from) && table.state.slots[from]?.sharedAt !== undefined
   }
 
@@ -102,7 +126,8 @@ export function createSlotWriter(table: SlotTable): SlotWriter {
       })
       const slot = filling!
       try {
-        const isLinked = sharing !== undefined && (await writeLinked(slot, unpack, signal, sharing))
+        const isLinked =
+          sharing !== undefined && (await writeLinked(isRecyclable ? patch : write, slot, unpack, signal, sharing))
         const isMoved = sharing === undefined && isRecyclable && (await writeMoved(slot, unpack, signal))
         if (!isLinked && !isMoved) await write(slot, unpack, signal)
         await table.commit(now => {
@@ -168,24 +193,48 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     return aside
   }
   /** Deletes a slot. If another user's files prevent that, moves the slot aside, and each daemon start retries. */
-  const remove = (slot: string): Promise<string | undefined> => {
+  const clear = (slot: string): Promise<string | undefined> => {
     sealedPublic.delete(slot)
     return erase(path(slot)).then(
       () => undefined,
       () => moveAside(slot),
     )
   }
+  const remove: typeof clear = slot => {
+    deleteListing(listingFileOf(path(slot)))
+    return clear(slot)
+  }
+
+  const unpackAndSeal = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
+    const unpacked = (await unpack(path(slot), donor)) ?? undefined
+    const { hasPrivateFiles } = await seal(path(slot), signal, unpacked?.changes)
+    await syncDirectory(root)
+    if (slot.startsWith(ASIDE)) return
+    if (!hasPrivateFiles) sealedPublic.add(slot)
+    if (unpacked !== undefined) saveListing(listingFileOf(path(slot)), unpacked.listing)
+  }
 
   /** Replaces a slot's contents with the unpacked image, and makes them read-only. */
   const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
-    await remove(slot)
+    // Keep the slot's listing, which a donor that was moved aside still needs.
+    await clear(slot)
     await mkdir(path(slot))
     // Override the umask: the program may run as another user.
     for (const each of [root, path(slot)]) await chmod(each, 0o755)
-    await unpack(path(slot), donor)
-    const { hasPrivateFiles } = await seal(path(slot), signal)
-    if (!hasPrivateFiles && !slot.startsWith(ASIDE)) sealedPublic.add(slot)
-    await syncDirectory(root)
+    await unpackAndSeal(slot, unpack, signal, donor)
+  }
+
+  /** Like `write`, but changes only what differs from the slot's present contents. */
+  const patch = async (slot: string, unpack: Unpack, signal: AbortSignal, donor: Donor): Promise<void> => {
+    const trash = `${ASIDE}${randomUUID()}`
+    sealedPublic.delete(slot)
+    try {
+      await unpackAndSeal(slot, unpack, signal, { ...donor, trash: path(trash) }).finally(() => remove(trash))
+    } catch {
+      signal.throwIfAborted()
+      // The old contents may be in the way, or take up the room. Any other error occurs again.
+      await write(slot, unpack, signal, donor)
+    }
   }
 
   /** Refills a slot, reusing its unchanged files. Returns false if the disk cannot hold both old and new contents. */
@@ -193,7 +242,7 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     const directory = await moveAside(slot).catch(() => undefined)
     if (directory === undefined) return false
     try {
-      await write(slot, unpack, signal, { directory, how: 'move', except: [] })
+      await write(slot, unpack, signal, { directory, how: 'move', except: [], listing: listingFileOf(path(slot)) })
       return true
     } catch (error) {
       if (toFleetError(error).code !== 'no-space') throw error
@@ -203,5 +252,5 @@ function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
     }
   }
 
-  return { moveAside, remove, write, writeMoved, sealedPublic }
+  return { moveAside, remove, write, patch, writeMoved, sealedPublic }
 }

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { openSource } from '../../../../cli/images/build/index.ts'
 import { selectionOf } from '../../../../cli/images/build/selection.ts'
+import { makeWritable } from '../../../../rollout/index.ts'
 import { unpackTree } from '../../../support/unpack.ts'
 
 export const signal: AbortSignal = new AbortController().signal
@@ -43,10 +44,11 @@ export async function hashOf(content: Opened): Promise<string> {
   return hash.digest('hex')
 }
 
-/** Unpacks an image into a temporary directory with the daemon's own unpacker, and returns the directory. */
+/** Unpacks an image into a temporary directory with the daemon's own unpacker, and gives its files the image's modes. */
 export async function slotOf(content: Opened): Promise<string> {
   const slot = workspace()
   await unpackTree(content.bytes(), slot, signal)
+  await makeWritable(slot)
   return slot
 }
 
