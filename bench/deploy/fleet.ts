@@ -6,10 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { stringify } from 'yaml'
 import { type ApiClient, createClient } from '../../cli/connection/client.ts'
 import { type Daemon, FLEETCTL, type Sandbox } from '../../test/support/daemons.ts'
+import { run } from './tree.ts'
 
 const POLL_MS = 250
 const GROUP = 'web'
 const DEPLOY_FILE = { name: 'app', group: GROUP, source: 'tree', rollout: { minHealthy: '0s', deadline: '10m' } }
+const LAYERS = { files: { driver: 'process', command: 'exec sleep 100000' } }
 const TICKS_PER_SECOND = 100
 
 export interface Timing {
@@ -18,6 +20,8 @@ export interface Timing {
   readonly phases: Readonly<Record<string, number>>
   /** The CPU time of each process, including its exited children. */
   readonly cpuSeconds: Readonly<Record<'fleetctl' | 'first daemon' | 'second daemon', number>>
+  /** The bytes that the second daemon read and wrote, in files and sockets, whether or not they were cached. */
+  readonly hostBytes: number
 }
 
 export interface Pair {
@@ -30,6 +34,10 @@ export interface Pair {
    * the upload.
    */
   build(): Promise<number>
+  /** Installs `tree` by `image build` and `rollout start`, in a layer of its own. Returns the seconds of each. */
+  buildAndRollOut(): Promise<{ readonly build: number; readonly rollout: number }>
+  /** Measures the next scheduled drift scan of the app, which must be the only work of the second daemon. */
+  nextScan(): Promise<{ readonly cpuSeconds: number; readonly hostBytes: number }>
   peakMb(): Record<string, number>
   /** Returns the number of times that either daemon has listed a member as suspect or failed. */
   suspicions(): number
@@ -38,12 +46,19 @@ export interface Pair {
   stop(): void
 }
 
-/**
- * Starts two daemons: the first receives the upload, and the second runs the app. If `isWatched` is set, their member
- * lists are polled, which adds to their CPU time.
- */
-export async function startPair(box: Sandbox, { isWatched }: { readonly isWatched: boolean }): Promise<Pair> {
-  const daemons = await box.fleet(2, index => ({ group: index === 0 ? 'ops' : GROUP, flags: ['--log-level', 'info'] }))
+export interface PairOptions {
+  /** Whether the member lists are polled, which adds to the daemons' CPU time. */
+  readonly isWatched: boolean
+  /** Whether the second host declares the layer that `buildAndRollOut` needs. */
+  readonly hasLayer?: boolean
+}
+
+/** Starts two daemons: the first receives the upload, and the second runs the app. */
+export async function startPair(box: Sandbox, { isWatched, hasLayer = false }: PairOptions): Promise<Pair> {
+  const daemons = await box.fleet(2, index => ({
+    ...(index === 0 ? { group: 'ops' } : { group: GROUP, layers: hasLayer ? LAYERS : {} }),
+    flags: ['--log-level', 'info'],
+  }))
   const stopped = new AbortController()
   const clients = daemons.map(({ socket }) =>
     createClient({ endpoint: { address: `unix:${socket}` }, timeout: 60_000, signal: stopped.signal }),
@@ -68,9 +83,10 @@ export async function startPair(box: Sandbox, { isWatched }: { readonly isWatche
   return {
     configure: run => writeFileSync(join(box.dir, 'deploy.yaml'), stringify({ ...DEPLOY_FILE, run })),
     async deploy() {
-      const before = usage()
+      const [before, bytesBefore] = [usage(), bytesOf(daemons[1]!)]
       const { began, uploaded, ended } = await fleetctlDeploy(box, daemons[0]!, 'cache')
       const [fleetctl = 0, first = 0, second = 0] = usage().map((seconds, at) => seconds - before[at]!)
+      const hostBytes = bytesOf(daemons[1]!) - bytesBefore
       const { hosts } = await clients[0]!.call('GET /v1/rollouts/:group/hosts', { params: { group: GROUP } })
       if (hosts[0]?.outcome !== 'ok') throw new Error(`the second host does not run the app: ${JSON.stringify(hosts)}`)
       const { steps } = hosts[0]
@@ -82,12 +98,14 @@ export async function startPair(box: Sandbox, { isWatched }: { readonly isWatche
         'permit and checks': (ended - waiting!) / 1000,
       }
       const cpuSeconds = { fleetctl, 'first daemon': first, 'second daemon': second }
-      return { seconds: (ended - began) / 1000, phases, cpuSeconds }
+      return { seconds: (ended - began) / 1000, phases, cpuSeconds, hostBytes }
     },
     async build() {
       const { began, ended } = await fleetctlDeploy(box, daemons[0]!, 'dry-run-cache', '--dry-run')
       return (ended - began) / 1000
     },
+    buildAndRollOut: () => buildAndRollOut(box, daemons[0]!),
+    nextScan: () => nextScan(daemons[1]!, clients[1]!),
     peakMb: () => ({ 'first daemon': peakMb(daemons[0]!), 'second daemon': peakMb(daemons[1]!) }),
     suspicions: () => suspicions,
     slowestAnswerMs: () => slowestAnswerMs,
@@ -115,6 +133,37 @@ async function fleetctlDeploy(
   const [code] = await once(child, 'close')
   if (code !== 0) throw new Error(`fleetctl deploy exited with ${code}:\n${output}`)
   return { began, uploaded, ended: Date.now() }
+}
+
+async function buildAndRollOut(box: Sandbox, daemon: Daemon): ReturnType<Pair['buildAndRollOut']> {
+  const time = async (...args: string[]): Promise<number> => {
+    const began = performance.now()
+    const common = [FLEETCTL, '--api', `unix:${daemon.socket}`, '--key', box.operatorKey]
+    await run(process.execPath, [...common, ...args], {
+      env: { ...process.env, XDG_CACHE_HOME: join(box.dir, 'cache') },
+    })
+    return (performance.now() - began) / 1000
+  }
+  const build = await time('image', 'build', join(box.dir, 'tree'), '--name', 'tree', '--version', 'v1')
+  const target = ['--group', GROUP, '--layer', 'files', '--image', 'tree:v1']
+  return { build, rollout: await time('rollout', 'start', ...target, '--min-healthy', '0s', '--deadline', '10m') }
+}
+
+/** Measures from the end of one scan to the end of the next. */
+async function nextScan(daemon: Daemon, client: ApiClient): ReturnType<Pair['nextScan']> {
+  const lastScan = async (): Promise<number | undefined> =>
+    (await client.call('GET /v1/drift', { query: {} })).layers[0]?.compared?.at
+  const afterScan = async (): Promise<{ cpuSeconds: number; hostBytes: number }> => {
+    for (const last = await lastScan(); (await lastScan()) === last;) await sleep(POLL_MS)
+    return { cpuSeconds: cpuTimesOf(daemon.process.pid!).own, hostBytes: bytesOf(daemon) }
+  }
+  const [before, after] = [await afterScan(), await afterScan()]
+  return { cpuSeconds: after.cpuSeconds - before.cpuSeconds, hostBytes: after.hostBytes - before.hostBytes }
+}
+
+function bytesOf({ process: { pid } }: Daemon): number {
+  const [, read, written] = /rchar: (\d+)\nwchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))!
+  return Number(read) + Number(written)
 }
 
 /** Reads the CPU seconds of a process and of its exited children (fields 14 to 17 of /proc/PID/stat). */
