@@ -79,7 +79,11 @@ async function build(context: Context, path: string, kind: Options['kind'], desc
   const { buildOnOldDaemon, builtEarlier, isUploadUnsupported, measure, openSource, upload } = await import(
     './build/index.ts'
   )
-  const content = await openSource(path, { kind, isFleetKey: fleetKeys(context) }, context.signal)
+  const content = await openSource(
+    path,
+    { kind, isFleetKey: fleetKeys(context), env: context.terminal.env },
+    context.signal,
+  )
   try {
     const measured = await measure(context, content)
     const manifest: Manifest = { format: 1, ...description, ...measured.fields }

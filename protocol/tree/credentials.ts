@@ -51,6 +51,17 @@ const KEY_LEFT_OUT =
 const LIKELY_CREDENTIALS =
   'may hold credentials, and every member of the fleet can read an image; exclude the file and use "fleetctl secret set"'
 
+/** Changes with the patterns, so that a fleetctl that knows more of them does not rely on an earlier scan. */
+const SCAN_VERSION = [...KEY_FILE, ENCODED_KEY_FILE, ED25519_PEM, CREDENTIAL_CONTENT].join(' ')
+/** With fewer scanned files than this, reading them again is as fast as a cache. */
+const MIN_CACHED_FILES = 100
+
+/** The files of a source in whose content a scan found nothing, by `scanKeyOf`. */
+export interface ScanRecord {
+  readonly version: string
+  readonly plain: readonly string[]
+}
+
 export interface CredentialRules {
   /** Whether a key belongs to a member or is in the policy. Called only for key formats not specific to fleetd. */
   readonly isFleetKey?: ((key: PublicKey) => Promise<boolean>) | undefined
@@ -64,6 +75,8 @@ export interface CredentialRules {
    * tree is never stored.
    */
   readonly keepCredentials?: boolean
+  /** Keeps the last scan of the source, so that unchanged files need not be read again. */
+  readonly scanCache?: { load(): Promise<ScanRecord | undefined>; save(record: ScanRecord): Promise<void> } | undefined
 }
 
 /** Leaves out the files that hold a fleet's private key, and warns of those that may hold other credentials. */
@@ -75,6 +88,9 @@ export async function withoutKeys(
 ): Promise<SourceEntry[]> {
   if (rules.keepCredentials === true) return [...entries]
   const kept: SourceEntry[] = []
+  const last = await rules.scanCache?.load()
+  const knownPlain = new Set(last?.version === SCAN_VERSION ? last.plain : [])
+  const plain: string[] = []
   let retainedBytes = 0
   for (const [index, entry] of entries.entries()) {
     if (index % FILES_PER_TURN === 0) await nextTurn().then(() => signal.throwIfAborted())
@@ -82,12 +98,22 @@ export async function withoutKeys(
       kept.push(entry)
       continue
     }
-    const bytes = searchedBytesOf(entry)
+    const key = scanKeyOf(entry)
+    const bytes = key !== undefined && knownPlain.has(key) ? NOTHING : searchedBytesOf(entry)
     retainedBytes += bytes.byteLength
-    if ((await screen(entry, bytes, rules, warnings)) === 'key') warnings.add(KEY_LEFT_OUT, entry.path)
+    const verdict = await screen(entry, bytes, rules, warnings)
+    if (verdict === 'plain' && key !== undefined) plain.push(key)
+    if (verdict === 'key') warnings.add(KEY_LEFT_OUT, entry.path)
     else kept.push(bytes !== NOTHING && retainedBytes <= MAX_RETAINED_BYTES ? inMemory(entry, bytes) : entry)
   }
+  if (plain.length >= MIN_CACHED_FILES) await rules.scanCache?.save({ version: SCAN_VERSION, plain })
   return kept
+}
+
+/** Identifies what a scan of the file's content depends on. Undefined if there is no scan that could be skipped. */
+function scanKeyOf({ path, size, version }: FileEntry): string | undefined {
+  if (version === undefined || size <= SEED_BYTES || size > MAX_SEARCHED_BYTES) return undefined
+  return HARMLESS.test(path) ? `${version} harmless` : version
 }
 
 const searchedBytesOf = (file: FileEntry): Buffer =>
@@ -107,12 +133,13 @@ export async function assertNoKey(file: FileEntry, rules: CredentialRules, warni
     )
 }
 
+/** `plain` is like `keep`, and also says that the content gave no cause to ask the rules or to warn. */
 async function screen(
   file: FileEntry,
   bytes: Buffer,
   rules: CredentialRules,
   warnings: Warnings,
-): Promise<'key' | 'keep'> {
+): Promise<'key' | 'keep' | 'plain'> {
   if (file.size === 0) return 'keep'
   const text = bytes.subarray(0, 4).includes(0) ? decodeText(bytes) : bytes.toString('latin1')
   if (KEY_FILE.every(mark => mark.test(text)) || ENCODED_KEY_FILE.test(text)) return 'key'
@@ -128,7 +155,7 @@ async function screen(
     !HARMLESS.test(file.path) &&
     ((!isProgram && CREDENTIAL_NAME.test(file.path)) || CREDENTIAL_CONTENT.test(text) || isLargeKey(file))
   if (isLikely && rules.isWanted?.(file.path) !== true) warnings.add(LIKELY_CREDENTIALS, file.path)
-  return 'keep'
+  return isLikely || seeds.length > 0 ? 'keep' : 'plain'
 }
 
 const isLargeKey = (file: FileEntry): boolean =>

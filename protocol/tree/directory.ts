@@ -35,6 +35,8 @@ interface Walk {
   readonly select: PathSelection
   readonly signal: AbortSignal
   readonly kept: string[]
+  /** The excluded directories that were searched for paths to keep. */
+  readonly searched: string[]
   seen: number
 }
 
@@ -47,9 +49,17 @@ export async function readDirectory(
   { select = () => 'keep', dropMetadata = false, adjust = entries => entries, ...rules }: DirectoryOptions = {},
 ): Promise<Tree> {
   const root = resolve(directory)
-  const walk = (onEntry: OnEntry): Promise<void> =>
-    inspectAll({ prefix: join(root, '/'), select, signal, kept: [], seen: 0 }, onEntry)
+  const prefix = join(root, '/')
+  const walk = (onEntry: OnEntry, searched: string[] = []): Promise<void> =>
+    inspectAll({ prefix, select, signal, kept: [], searched, seen: 0 }, onEntry)
   const isSettled = settledFiles()
+  const settledStampOf = (location: string): string | undefined => {
+    const info = infoOf(location)
+    return info !== undefined && isSettled(location, info) ? stampOf(info) : undefined
+  }
+  const rootStamp = settledStampOf(prefix)
+  const searched: string[] = []
+  let isSnapshot = rootStamp !== undefined
   const listed: SourceEntry[] = []
   const stamps = new Map<string, string>()
   const what = `the content of ${quote(root)}`
@@ -61,12 +71,18 @@ export async function readDirectory(
     const entry = file ?? entryOf(location, path, info)
     listed.push(dropMetadata ? withoutMetadata(entry) : entry)
     stamps.set(path, file?.stamp ?? entryStampOf(info))
-  })
+    isSnapshot &&= isSettled(location, info)
+  }, searched)
+  // If nothing had changed since before the walk, the listing shows the tree at one instant, and needs no second walk.
+  // Each read still checks its file.
+  isSnapshot &&=
+    settledStampOf(prefix) === rootStamp && searched.every(path => settledStampOf(prefix + path) !== undefined)
   const warnings = new Warnings()
   const entries = await withoutKeys(listed, rules, warnings, signal)
   warnOfReferences(entries, [root, await realpath(root)], warnings)
   await warnOfCapabilities(root, entries, warnings, signal)
   return openTree(adjust(entries), warnings, async () => {
+    if (isSnapshot) return
     const unseen = new Map(stamps)
     await walk((location, path, info) => {
       if (unseen.get(path) !== entryStampOf(info)) throw changed(location, unseen.has(path) ? 'changed' : 'was added')
@@ -81,6 +97,14 @@ export async function readDirectory(
  * file is added or removed.
  */
 const entryStampOf = (info: BigIntStats): string => (info.isDirectory() ? String(info.mode) : stampOf(info))
+
+function infoOf(location: string): BigIntStats | undefined {
+  try {
+    return lstatSync(location, { bigint: true })
+  } catch {
+    return undefined
+  }
+}
 
 function withoutMetadata(entry: SourceEntry): SourceEntry {
   if (entry.type === 'file') return { ...entry, mode: entry.mode | 0o004, mtimeSeconds: 0 }
@@ -109,6 +133,7 @@ async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<vo
     const verdict = walk.select(path, child.isDirectory())
     if (verdict === 'keep') add(walk, path)
     if (verdict === 'skip' || !child.isDirectory()) continue
+    if (verdict === 'search') walk.searched.push(path)
     const known = walk.kept.length
     await visit(walk, `${path}/`, verdict === 'search')
     if (verdict === 'search' && walk.kept.length > known) add(walk, path)

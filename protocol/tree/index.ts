@@ -2,7 +2,7 @@
 // for a tree. This folder is the only part of protocol/ that does I/O, and is not exported by protocol/index.ts.
 
 export { warnOfAttributes } from './capabilities.ts'
-export { type CredentialRules, withoutKeys } from './credentials.ts'
+export { type CredentialRules, type ScanRecord, withoutKeys } from './credentials.ts'
 export { cutTree } from './cut-tree.ts'
 export { type PathSelection, readDirectory } from './directory.ts'
 export * from './entry.ts'

@@ -145,7 +145,7 @@ async function openTree(context: Context, file: DeployFile): Promise<Content> {
   const { keepsPackages, warnings } = await packageUse(root, file.run)
   const content = await openSource(
     root,
-    { kind: 'tree', select, isWanted, keepsPackages, isFleetKey: fleetKeys(context) },
+    { kind: 'tree', select, isWanted, keepsPackages, isFleetKey: fleetKeys(context), env: context.terminal.env },
     context.signal,
   )
   return { ...content, warnings: [...notices(), ...warnings, ...content.warnings] }

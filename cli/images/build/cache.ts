@@ -3,6 +3,7 @@ import { constants } from 'node:fs'
 import { mkdir, open, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { sha256 } from '../../../protocol/index.ts'
+import type { ScanRecord } from '../../../protocol/tree/index.ts'
 import { cacheDirectory, trim } from './cache-directory.ts'
 import type { BuildRecord } from './known-chunks.ts'
 
@@ -26,6 +27,9 @@ const ignore = (): undefined => undefined
 
 export const openBuildCache = (env: NodeJS.ProcessEnv, kind: string, location: string): BuildCache | undefined =>
   openCache(env, 'builds', `${kind} ${location}`, MAX_FILES)
+
+export const openScanCache = (env: NodeJS.ProcessEnv, location: string): Cache<ScanRecord> | undefined =>
+  openCache(env, 'scans', location, MAX_FILES)
 
 /** Opens an entry of the named cache. Returns undefined if caching is off or the user has no cache directory. */
 export function openCache<T>(

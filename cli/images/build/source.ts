@@ -13,6 +13,7 @@ import {
   readSingleFile,
 } from '../../../protocol/tree/index.ts'
 import { openArchive } from './archive.ts'
+import { openScanCache } from './cache.ts'
 import type { Content } from './content.ts'
 import { assertCompletePackage, isPackageFile } from './package-file.ts'
 
@@ -23,6 +24,8 @@ export interface SourceOptions extends CredentialRules {
   readonly select?: PathSelection | undefined
   /** Whether to keep a package such as app.jar as a single file. By default it is unpacked like any zip. */
   readonly keepsPackages?: boolean
+  /** The environment that locates the cache. Without it, a directory's files are all searched for keys again. */
+  readonly env?: NodeJS.ProcessEnv
 }
 
 /** Opens a directory, an archive or a file as the content of an image. The caller closes it. */
@@ -37,7 +40,8 @@ export async function openSource(path: string, options: SourceOptions, signal: A
   const rules = { ...options, select: options.select ?? keepAll }
   if (info.isDirectory()) {
     if (kind === 'file') throw new FleetError('bad-input', `${quote(location)} is a directory; use --kind tree`)
-    return { kind, location, close, ...(await readDirectory(location, signal, rules)) }
+    const scanCache = options.env && openScanCache(options.env, location)
+    return { kind, location, close, ...(await readDirectory(location, signal, { ...rules, scanCache })) }
   }
   if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
   if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal, rules)) }

@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto'
 import {
   chmodSync,
   mkdirSync,
@@ -13,13 +14,15 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import * as fc from 'fast-check'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createContext } from '../../../../cli/context.ts'
 import { openBuildCache } from '../../../../cli/images/build/cache.ts'
 import { measure, openSource } from '../../../../cli/images/build/index.ts'
+import { selectionOf } from '../../../../cli/images/build/selection.ts'
+import type { SourceOptions } from '../../../../cli/images/build/source.ts'
 import { CHUNK, type ChunkRef, chunks, encodeIndex, sha256 } from '../../../../protocol/index.ts'
 import { noise } from '../../../rollout/images/support.ts'
-import { sh, signal, workspace } from './support.ts'
+import { hashOf, sh, signal, workspace } from './support.ts'
 
 const NOISE = noise(3_000_000, 31)
 
@@ -136,6 +139,75 @@ test('does not trust the cache for files that were modified just before the prev
   vi.setSystemTime(Date.now() + 60_000)
   expect(await build(dir, env)).toBeGreaterThan(size)
   expect(await build(dir, env)).toBe(0)
+})
+
+describe('the search for keys', () => {
+  const TOKEN = `ghp_${'a'.repeat(36)}`
+
+  function scanLab(script: string) {
+    const root = workspace(`mkdir app; cd app; for n in $(seq 120); do seq 30 > f$n; done; ${script}`)
+    const dir = join(root, 'app')
+    async function scan(options: SourceOptions = {}) {
+      tick(dir)
+      const content = await openSource(dir, { env: { XDG_CACHE_HOME: join(root, 'cache') }, ...options }, signal)
+      return content.warnings.map(line => line.split(':')[0])
+    }
+    return { dir, scan }
+  }
+
+  test('does not read unchanged files again', async () => {
+    const { scan } = scanLab('')
+    const readBytes = async () => {
+      const total = () => Number(/rchar: (\d+)/.exec(readFileSync('/proc/thread-self/io', 'utf8'))![1])
+      const before = total()
+      await scan()
+      return total() - before
+    }
+    expect(await readBytes()).toBeGreaterThan(9_000)
+    expect(await readBytes()).toBeLessThan(3_000)
+  })
+
+  test('finds credentials in a file that changed or left node_modules, and warns at every build', async () => {
+    const { dir, scan } = scanLab(`mkdir node_modules; echo ${TOKEN} > node_modules/a`)
+    expect(await scan()).toEqual([])
+    sh(dir, `mv node_modules lib; touch -r f1 ../times; printf ${TOKEN}- 1<> f1; touch -r ../times f1`)
+    for (const _ of [1, 2]) expect(await scan()).toEqual(['"f1", "lib/a"'])
+  })
+
+  test('leaves out an unchanged key once it has become a key of the fleet', async () => {
+    const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })
+    const { scan } = scanLab(`mkdir vendor; echo '${pem}' > vendor/a`)
+    expect(await scan({ isFleetKey: async () => false })).toEqual([])
+    expect(await scan({ isFleetKey: async () => true })).toEqual(['"vendor/a"'])
+  })
+})
+
+describe('a tree that is changed after it was listed', () => {
+  /** Lists a tree at a time when only what `script` changes is recent, and then adds a file. */
+  async function listedAfter(script: string) {
+    const dir = workspace('mkdir -p app/lib app/out/deep; echo a > app/lib/a; touch app/out/x; ln -s app link')
+    tick(join(dir, 'app'))
+    vi.setSystemTime(vi.getRealSystemTime() + 2_001)
+    const changedAt = Date.now() - 2_000
+    // Wait for the kernel's clock, so that the script's changes come after that time.
+    while (statSync(join(dir, 'app.tick')).ctimeMs <= changedAt) tick(join(dir, 'app'))
+    sh(join(dir, 'app'), script)
+    const content = await openSource(join(dir, 'link'), { select: selectionOf(['out'], ['*.js']) }, signal)
+    if (content.kind === 'oci') throw new Error('expected files')
+    sh(dir, 'touch app/lib/late')
+    return { dir, content }
+  }
+
+  test('is built as it was listed, if nothing had changed for two seconds', async () => {
+    const { dir, content } = await listedAfter('')
+    await hashOf(content)
+    sh(dir, 'echo b > app/lib/a')
+    await expect(hashOf(content)).rejects.toThrow(/lib\/a" changed while/)
+  })
+
+  test.each(['echo b > lib/a', 'rm lib/a', 'rm -r out', 'rm out/x'])('is refused if it followed "%s"', async script => {
+    await expect(hashOf((await listedAfter(script)).content)).rejects.toThrow(/late" was added while/)
+  })
 })
 
 test('caches a single-file source', async () => {
