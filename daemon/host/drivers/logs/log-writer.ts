@@ -91,12 +91,13 @@ export class LogWriter {
 
   /** Writes all the bytes or none, so that the count of lost lines is exact. */
   private async appendWhole(bytes: Buffer): Promise<void> {
-    // A second instance may have appended its lines.
-    this.size = (await this.file!.stat()).size
+    const file = this.file!
+    let written = 0
     try {
-      await this.file!.appendFile(bytes)
+      while (written < bytes.length) written += (await file.write(bytes, written)).bytesWritten
     } catch (error) {
-      await this.file!.truncate(this.size)
+      // Measure the file, because a second instance may have appended its lines.
+      if (written > 0) await file.truncate((await file.stat()).size - written)
       throw error
     }
     this.size += bytes.length
