@@ -85,7 +85,7 @@ async function build(context: Context, path: string, kind: Options['kind'], desc
     context.signal,
   )
   try {
-    const measured = await measure(context, content)
+    const measured = await measure(context, content, { uploadsEarly: true })
     const manifest: Manifest = { format: 1, ...description, ...measured.fields }
     const { warnings = [], ...built } =
       (await builtEarlier(context, path, manifest)) ??

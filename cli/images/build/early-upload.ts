@@ -32,6 +32,8 @@ export class EarlyUpload {
   #beganAt: number | undefined
   #waitedMs = 0
   #hasStopped = false
+  /** How many chunks the daemon lacked and has now stored. */
+  newChunks = 0
 
   constructor(client: ApiClient, treeBytes: number) {
     this.#client = client
@@ -88,6 +90,7 @@ export class EarlyUpload {
         { params: await opened, body: batch.subarray(0, filled) },
         ignore,
       )
+    this.newChunks += missing.size
   }
 }
 

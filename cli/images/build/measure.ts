@@ -23,9 +23,12 @@ import { isUnknownRoute } from './legacy/unsupported.ts'
 
 const MIN_CACHED_BYTES = 512 * 1024
 
-/** Content that is chunked independently: a tar, a file, or a container image's blob, which may be in the fleet. */
+/**
+ * Content that is chunked independently: a tar, a file, or a container image's blob, which may be in the fleet.
+ * `sentChunks` counts the chunks that an early upload added to the daemon's store.
+ */
 export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
-  | { readonly tree: Tree; readonly cache: Pick<BuildCache, 'forget'> | undefined }
+  | { readonly tree: Tree; readonly cache: Pick<BuildCache, 'forget'> | undefined; readonly sentChunks?: number }
   | { readonly blob: ContentBlob }
   | { readonly storedIn: Digest }
 )
@@ -88,7 +91,7 @@ async function measureTree(
   // Do not cache small sources. Rereading them is faster than using the cache, and they would evict more useful
   // entries.
   if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))
-  return { refs, tree, cache }
+  return { refs, tree, cache, sentChunks: early?.newChunks ?? 0 }
 }
 
 async function measureBlob(

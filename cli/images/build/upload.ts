@@ -63,11 +63,14 @@ async function send(context: Context, measured: Local, manifest: string): Promis
     await fetchStored(context, measured, missing)
     await sendChunks(context, params.id, measured, missing)
     const meter = createMeter(context, 'verifying')
-    return await client
+    const built = await client
       .stream('POST /v1/uploads/:id/commit', { params, body: { manifest } }, ({ done, total }) =>
         meter.update(done, total),
       )
       .finally(meter.clear)
+    const early = measured.parts.reduce((sum, part) => sum + (('tree' in part && part.sentChunks) || 0), 0)
+    // A chunk is counted twice if the daemon collected it in between.
+    return { ...built, newChunks: Math.min(built.chunks, built.newChunks + early) }
   } catch (error) {
     // Ignore a failure to cancel, because the daemon expires abandoned uploads.
     await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
