@@ -13,7 +13,7 @@ import {
   saveListing,
   stampOf,
 } from './listing.ts'
-import { openBeneath, PathHandle, pathsBelow } from './path-handle.ts'
+import { namesBelow, openBeneath, PathHandle } from './path-handle.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 import { TimeSlices } from './small-work.ts'
 
@@ -86,7 +86,7 @@ export async function findDrift(scan: Scan, store: ChunkCalls, signal: AbortSign
   }
   // Skip directories that cannot be listed. The pass above reports their wrong mode.
   const enters = (handle: PathHandle, path: string): boolean => !isBelowAny(path, ignore) && canList(handle)
-  for (const path of pathsBelow(PathHandle.open(directory), enters))
+  for (const [path] of namesBelow(PathHandle.open(directory), enters))
     if (!expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore)) found({ path, what: 'extra' })
   const listed = updated.finish()
   if (listing !== undefined && known?.bytes.equals(listed) !== true) saveListing(listing.file, listed)

@@ -2,7 +2,7 @@
 //
 // Checking a path and then using it is a race, and Node has no openat(2). So each path component is opened without
 // following links, and is then accessed as /proc/self/fd/N, which always refers to the same inode.
-import { closeSync, constants, fstatSync, openSync, readdirSync, type Stats } from 'node:fs'
+import { closeSync, constants, type Dirent, fstatSync, openSync, readdirSync, type Stats } from 'node:fs'
 import { MAX_PATH_BYTES } from '../../../protocol/tree/index.ts'
 
 /**
@@ -104,20 +104,23 @@ export function* walk(start: PathHandle | undefined, path = ''): Generator<WalkE
   }
 }
 
-/** Like `walk`, but yields only the paths below `start`, and so needs to open only directories. */
-export function* pathsBelow(
+/** An entry yielded by `namesBelow`. `parent` is open until the walk moves on. */
+export type NamedEntry = readonly [path: string, parent: PathHandle, child: Dirent<Buffer>]
+
+/** Like `walk`, but yields only the names below `start`, and so needs to open only directories. */
+export function* namesBelow(
   start: PathHandle | undefined,
-  enters: (directory: PathHandle, path: string) => boolean,
+  enters: (directory: PathHandle, path: string) => boolean = () => true,
   path = '',
-): Generator<string> {
+): Generator<NamedEntry> {
   if (start === undefined) return
   try {
     if (!start.info.isDirectory() || !enters(start, path)) return
     for (const child of readdirSync(start.path, { encoding: 'buffer', withFileTypes: true })) {
       const below = path === '' ? child.name.toString() : `${path}/${child.name}`
       if (below.length > MAX_PATH_BYTES) continue
-      yield below
-      if (child.isDirectory()) yield* pathsBelow(start.child(child.name), enters, below)
+      yield [below, start, child]
+      if (child.isDirectory()) yield* namesBelow(start.child(child.name), enters, below)
     }
   } finally {
     start.close()

@@ -7,7 +7,7 @@ import { basename, dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { isPrivate } from '../../../protocol/tree/index.ts'
 import { parentOf } from './entries.ts'
-import { openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
+import { namesBelow, openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
 import type { Changes } from './slot-builder.ts'
 import { FEW_ENTRIES } from './small-work.ts'
 import { SparseWriter } from './sparse.ts'
@@ -178,8 +178,9 @@ function chownFiles(root: string, uid: number, gid: number): void {
 }
 
 function hasEdit(root: string, sinceMs: number): boolean {
-  for (const [{ info }] of walk(PathHandle.open(root))) {
-    if (!info.isFile()) continue
+  for (const [, parent, child] of namesBelow(PathHandle.open(root))) {
+    const info = child.isFile() ? fs.lstatSync(parent.entry(child.name), { throwIfNoEntry: false }) : undefined
+    if (info?.isFile() !== true) continue
     if (isOurs(info) ? Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0 : info.nlink > 1) return true
   }
   return false
