@@ -31,6 +31,8 @@ export interface BootOptions {
   readonly system?: System
   /** `nat` uses qemu's NAT, as in the guide. `bridge` uses DHCP and lets the operator's daemon dial the machine. */
   readonly network?: 'nat' | 'bridge'
+  /** Defaults to that of the example's `run` script. */
+  readonly memoryMib?: number
 }
 
 export interface Lab {
@@ -90,7 +92,7 @@ export async function openLab(): Promise<Lab> {
     ops,
     invite: async () => (await ops.json<{ token: string }>('invite', '--group', GROUP)).token,
     member: async name => (await ops.json<{ members: Member[] }>('members')).members.find(found => found.name === name),
-    async boot(name, { system, network = 'nat' } = {}) {
+    async boot(name, { system, network = 'nat', memoryMib } = {}) {
       const vm = await startVm(host, {
         name,
         disk: (system ?? (await installedSystem())).disk,
@@ -98,6 +100,7 @@ export async function openLab(): Promise<Lab> {
         parent: join(box.dir, 'machines'),
         consoleFile: join(LOGS, `${name}.console`),
         options: plug(name, network),
+        memoryMib,
       })
       vms.push(vm)
       await vm.prints('fleetd ready')

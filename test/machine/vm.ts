@@ -44,10 +44,12 @@ export interface VmSpec {
   readonly consoleFile: string
   /** Extra options for examples/machine/run. */
   readonly options: readonly string[]
+  readonly memoryMib?: number | undefined
 }
 
 /** Starts a VM with examples/machine/run, and resolves as soon as qemu is up. */
-export async function startVm(host: Host, { name, disk, invite, parent, consoleFile, options }: VmSpec): Promise<Vm> {
+export async function startVm(host: Host, spec: VmSpec): Promise<Vm> {
+  const { name, disk, invite, parent, consoleFile, options, memoryMib } = spec
   const dir = join(parent, name)
   mkdirSync(parent, { recursive: true })
   const log = openSync(consoleFile, 'w')
@@ -55,7 +57,8 @@ export async function startVm(host: Host, { name, disk, invite, parent, consoleF
     ...[...host.within, join(EXAMPLE, 'run'), '--dir', parent, ...options, name, disk, invite],
     ...['--', ...guestShellArguments('shell.sock')],
   ]
-  const qemu = spawn(program, args, { stdio: ['ignore', log, log], env: { ...process.env, ACCEL: 'tcg' } })
+  const env = { ...process.env, ACCEL: 'tcg', ...(memoryMib !== undefined && { MEMORY: `${memoryMib}` }) }
+  const qemu = spawn(program, args, { stdio: ['ignore', log, log], env })
   const exited = once(qemu, 'exit')
   const text = (): string => readFileSync(consoleFile, 'utf8')
   const seen = (): string => text().slice(-3000)
