@@ -1,5 +1,6 @@
 // Measures how fast one daemon fetches, verifies and stores an image from another over loopback. The baselines, also
-// between two processes, are raw TCP with AES-GCM (the upper limit), node:https and the released build.
+// between two processes, are raw TCP with AES-GCM, node:https and the released build. The limit is the faster of the
+// first two when their receiver also hashes with SHA-256. `npm run bench -- stream [--mib 1024 --rounds 5]`
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -20,14 +21,16 @@ const { values } = parseArgs({
   options: { mib: { type: 'string', default: '1024' }, rounds: { type: 'string', default: '5' } },
 })
 const SIZE = Number(values.mib) * 2 ** 20
-/** The minimum ratio of fleetd's throughput to that of raw TCP with AES-GCM. */
-const TARGET = 0.5
+/** The minimum ratio of fleetd's throughput to the limit. */
+const TARGET = 0.8
 
 interface Transfer {
   readonly megabytesPerSecond: number
   /** The combined CPU time of sender and receiver, per GiB. */
   readonly cpuSeconds: number
 }
+
+type Contender = 'gcm' | 'https' | 'limit' | 'ours' | 'released'
 
 const box = await sandbox()
 try {
@@ -40,16 +43,18 @@ try {
     createWriteStream(file, { flush: true }),
   )
   // Measure the baselines again in every round, because a shared machine's speed can change by 50% within minutes.
-  const rounds: { https: Transfer; limit: Transfer; ours: Transfer; released: Transfer; share: number }[] = []
+  const rounds: (Record<Contender, Transfer> & { share: number })[] = []
   while (rounds.length < Number(values.rounds)) {
-    const [https, limit] = [await beside('https'), await beside('gcm')]
+    const [https, gcm] = [await beside('https'), await beside('gcm')]
+    const hashing = [await beside('https', 'hash'), await beside('gcm', 'hash')]
+    const limit = hashing.toSorted((a, b) => b.megabytesPerSecond - a.megabytesPerSecond)[0]!
     const [ours, released] = [await fetched(CURRENT, file), await fetched(RELEASED, file)]
     const share = ours.megabytesPerSecond / limit.megabytesPerSecond
-    rounds.push({ https, limit, ours, released, share })
+    rounds.push({ gcm, https, limit, ours, released, share })
     const [of, to] = [ours, limit].map(({ megabytesPerSecond }) => megabytesPerSecond.toFixed(0))
     process.stdout.write(`round ${rounds.length}: ${of} of ${to} MB/s, ${share.toFixed(2)}\n`)
   }
-  const figuresOf = (what: string, whose: 'https' | 'limit' | 'ours' | 'released'): Figure[] => [
+  const figuresOf = (what: string, whose: Contender): Figure[] => [
     { what, value: median(rounds.map(round => round[whose].megabytesPerSecond)), unit: 'MB/s' },
     {
       what: `${what}: CPU time, both ends`,
@@ -60,12 +65,13 @@ try {
   const share = median(rounds.map(round => round.share))
   const gain = median(rounds.map(({ ours, released }) => ours.megabytesPerSecond / released.megabytesPerSecond))
   report('stream', [
-    ...figuresOf('raw TCP with AES-GCM', 'limit'),
+    ...figuresOf('raw TCP with AES-GCM', 'gcm'),
     ...figuresOf('node:https', 'https'),
+    ...figuresOf('the limit: encrypted and hashed', 'limit'),
     { what: 'the disk alone, through the cache', value: await written(), unit: 'MB/s' },
     ...figuresOf(RELEASED.name, 'released'),
     ...figuresOf('fleetd, verified and stored', 'ours'),
-    { what: 'fleetd / raw TCP', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
+    { what: 'fleetd / the limit', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
     { what: `fleetd / ${RELEASED.name}`, value: gain, unit: 'x', target: 'at least 1', held: gain >= 1 },
   ])
 } finally {
@@ -73,7 +79,7 @@ try {
 }
 
 /** Measures a baseline transfer between two processes that run bench/stream/limit.ts. */
-async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
+async function beside(kind: 'gcm' | 'https', ...work: ['hash'] | []): Promise<Transfer> {
   const program = join(box.dir, 'limit.mjs')
   await bundle({
     entryPoints: [join(import.meta.dirname, 'stream/limit.ts')],
@@ -88,7 +94,7 @@ async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
   const sender = start('send', kind, 0, SIZE)
   const [listening] = await once(sender, 'line')
   const sent = once(sender, 'line')
-  const [received] = await once(start('receive', kind, JSON.parse(listening).port, SIZE), 'line')
+  const [received] = await once(start('receive', kind, JSON.parse(listening).port, SIZE, ...work), 'line')
   const ends = [JSON.parse((await sent)[0]), JSON.parse(received)] as {
     user: number
     system: number

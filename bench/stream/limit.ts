@@ -1,7 +1,8 @@
 // One end of a baseline transfer. bench/stream.ts runs it as a child process: `node limit.js ROLE KIND PORT BYTES`.
 // KIND is `gcm` (raw TCP with AES-256-GCM in 64 KiB records) or `https` (one GET of BYTES bytes, using node:https).
+// With `hash` as a further argument, the receiver also computes the SHA-256 of what it gets, as it must for an image.
 import { execFileSync } from 'node:child_process'
-import { createCipheriv, createDecipheriv, randomFillSync } from 'node:crypto'
+import { createCipheriv, createDecipheriv, createHash, randomFillSync } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createServer as createHttpsServer, get } from 'node:https'
@@ -9,7 +10,8 @@ import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-const [role, kind, port, bytes] = process.argv.slice(2) as ['send' | 'receive', 'gcm' | 'https', string, string]
+const [role, kind, port, bytes, work] = process.argv.slice(2)
+const hash = work === 'hash' ? createHash('sha256') : undefined
 const SIZE = Number(bytes)
 const RECORD = 64 * 1024
 const TAG = 16
@@ -51,8 +53,9 @@ async function receiveRecords(socket: Socket): Promise<void> {
       have = 0
       const decipher = createDecipheriv('aes-256-gcm', KEY, nonceOf(record++))
       decipher.setAuthTag(whole.subarray(RECORD))
-      decipher.update(whole.subarray(0, RECORD))
+      const plain = decipher.update(whole.subarray(0, RECORD))
       decipher.final()
+      hash?.update(plain)
     }
   }
   if (record * RECORD < SIZE) throw new Error(`received ${record} records`)
@@ -61,7 +64,10 @@ async function receiveRecords(socket: Socket): Promise<void> {
 async function receiveBody(): Promise<void> {
   const [response] = await once(get({ port: Number(port), rejectUnauthorized: false }), 'response')
   let received = 0
-  for await (const piece of response) received += piece.byteLength
+  for await (const piece of response) {
+    received += piece.byteLength
+    hash?.update(piece)
+  }
   if (received < SIZE) throw new Error(`received ${received} bytes`)
 }
 
