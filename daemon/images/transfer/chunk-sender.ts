@@ -21,8 +21,11 @@ const MAX_PATCH_RATIO = 0.9
 
 /** Sends one image's chunks over one channel, in request order, each in the cheapest form that the peer accepts. */
 export interface ChunkSender {
-  /** Queues chunks, ignoring indexes outside the image. Closes the channel if sending fails. */
-  request(indexes: readonly number[]): void
+  /**
+   * Queues chunks, ignoring indexes outside the image. `isBusy` is the request's flag. Closes the channel if sending
+   * fails.
+   */
+  request(indexes: readonly number[], isBusy?: boolean): void
   /** Dequeues chunks. A chunk that is already being read or sent may still arrive. */
   cancel(indexes: readonly number[]): void
   /** The number of queued chunks. */
@@ -172,7 +175,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   }
 
   return {
-    request(indexes) {
+    request(indexes, isBusy = false) {
+      policy.receiverIs(isBusy ? 'busy' : 'ready')
       for (const at of indexes) if (at < index.length) waiting.add(at)
       if (!sending) pump().catch(() => channel.close())
     },

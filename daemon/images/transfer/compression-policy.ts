@@ -18,6 +18,8 @@ export interface CompressionPolicy {
   readonly shouldCompress: boolean
   /** Records that a chunk was sent. `packing` is the time spent compressing it. All times are in milliseconds. */
   sent(now: number, chunk: { readonly bytes: number; readonly packing: number }): void
+  /** Records what the receiver last said. A busy one gets plain chunks, since it is slower than the link. */
+  receiverIs(state: 'busy' | 'ready'): void
 }
 
 export function createCompressionPolicy(start: number): CompressionPolicy {
@@ -29,8 +31,11 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
   let compressionRate = 0
   let fastAt = Number.NEGATIVE_INFINITY
   let compressedSamples = 0
+  let isReceiverBusy = false
+  /** Changes only between samples, so that the busy start of a download does not leave a small update uncompressed. */
+  let isSuspended = false
 
-  const ended = (now: number): void => {
+  const decide = (now: number): void => {
     const time = Math.max(0.001, now - slice.start)
     const rate = slice.bytes / time
     if (shouldCompress) {
@@ -48,12 +53,20 @@ export function createCompressionPolicy(start: number): CompressionPolicy {
       compressedSamples = 0
       if (!shouldCompress) fastAt = now
     }
+  }
+  const ended = (now: number): void => {
+    // The rate of a busy receiver says nothing about the link.
+    if (!isSuspended && !isReceiverBusy) decide(now)
+    isSuspended = isReceiverBusy
     slice = { start: now, bytes: 0, packed: 0, packing: 0 }
   }
 
   return {
     get shouldCompress() {
-      return shouldCompress
+      return shouldCompress && !isSuspended
+    },
+    receiverIs(state) {
+      isReceiverBusy = state === 'busy'
     },
     sent(now, { bytes, packing }) {
       slice.bytes += bytes

@@ -13,6 +13,7 @@ import { decompress } from './compression.ts'
 import { createDeltaHints } from './delta-hints.ts'
 import type { Pacer } from './pacer.ts'
 import { type CreditGranter, createCreditGranter, createPartReader } from './parts.ts'
+import { createReceiverLoad } from './receiver-load.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
 import { ACCEPTS, decodeMessage, encodeMessage, MAX_HINTS, type SwarmMessage } from './wire.ts'
@@ -74,6 +75,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
   const { image, store, traffic, writeWindow, log, input } = init
   const { digest, index } = image
   const hints = createDeltaHints(image, store)
+  const load = createReceiverLoad()
   /** The number of bad patches from each peer. Reconnecting does not reset the count. */
   const badPatches = new Map<NodeId, number>()
 
@@ -81,7 +83,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
     const ref = index[message.index]
     if (ref === undefined) return undefined
     if (message.type === 'patch') return hints.patched(message)
-    return message.type === 'chunk' ? message.bytes : decompress(message.bytes, ref.length)
+    return message.type === 'chunk' ? message.bytes : load.decompressing(decompress(message.bytes, ref.length))
   }
 
   return channel => {
@@ -205,7 +207,8 @@ export function createSources(init: SourcesInit): (channel: Channel) => PeerSour
     }
 
     return {
-      send(message) {
+      send(given) {
+        const message = given.type === 'request' ? { ...given, isBusy: load.isBusy() } : given
         if (hinted === undefined) channel.send(encodeMessage(message)).catch(close)
         else lastSend = sendWithHints(hinted, message).catch(close)
       },

@@ -83,7 +83,7 @@ export async function serve(
         case 'request': {
           if (sender === undefined || downloader === undefined) return
           const { granted, given } = downloader.ask(message.indexes, message.firstCopy === true)
-          sender.request(granted)
+          sender.request(granted, message.isBusy)
           if (sender.waiting > MAX_WAITING) return
           if (given.length > 0) await channel.send(encodeMessage({ type: 'given', indexes: given }))
           break

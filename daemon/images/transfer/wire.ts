@@ -28,9 +28,15 @@ export type SwarmMessage =
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
   /**
-   * Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer. Older senders ignore that flag.
+   * Requests chunks. `firstCopy` asks only for chunks not yet sent to any other peer. `isBusy` says that the downloader
+   * is short of processor time. Older senders ignore these flags.
    */
-  | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
+  | {
+      readonly type: 'request'
+      readonly indexes: readonly number[]
+      readonly firstCopy?: boolean
+      readonly isBusy?: boolean
+    }
   /** Declines a `firstCopy` request for these chunks, because they were already sent to other peers. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
@@ -108,6 +114,7 @@ export function encodeMessage(message: SwarmMessage): Uint8Array {
     case 'patch':
       return encode([message.type, message.index, message.length, message.bytes])
     case 'request':
+      if (message.isBusy) return encode([message.type, message.indexes, message.firstCopy === true, true])
       return encode([message.type, message.indexes, ...(message.firstCopy ? [true] : [])])
     case 'has':
     case 'given':
@@ -184,7 +191,8 @@ export function decodeMessage(frame: Uint8Array): SwarmMessage {
       return { type, index: first as number, bytes: second, ...(third instanceof Uint8Array && { checksums: third }) }
     if (type === 'packed' && Number.isInteger(first) && isCompression(second) && third instanceof Uint8Array)
       return { type, index: first as number, packing: second, bytes: third }
-    if (type === 'request' && isIndexes(first)) return { type, indexes: first, firstCopy: second === true }
+    if (type === 'request' && isIndexes(first))
+      return { type, indexes: first, firstCopy: second === true, ...(third === true && { isBusy: true }) }
     if ((type === 'has' || type === 'given' || type === 'cancel') && isIndexes(first)) return { type, indexes: first }
     if (type === 'bitmap' && first instanceof Uint8Array) return { type, has: first, patches: second === true }
     if (type === 'like' && Number.isInteger(first) && isOf(second, SALT_BYTES) && isNames(third))

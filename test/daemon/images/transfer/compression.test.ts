@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { brotliCompressSync, constants } from 'node:zlib'
 import * as fc from 'fast-check'
-import { describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, test, vi } from 'vitest'
 import { compress, decompress, looksCompressible } from '../../../../daemon/images/transfer/compression.ts'
 import { createCompressionPolicy } from '../../../../daemon/images/transfer/compression-policy.ts'
 import { download } from '../../../../daemon/images/transfer/download.ts'
@@ -139,6 +139,26 @@ describe('adaptive compression', () => {
     expect(packed).toBeLessThan(100)
   })
 
+  test.each([
+    ['compressible', 1],
+    ['incompressible', 0],
+  ])('a busy receiver gets plain chunks after the first MiB of %s data, until it has recovered', (_, packing) => {
+    const pays = createCompressionPolicy(0)
+    let now = 0
+    /** Sends chunks at 4 MB/s, and returns how many of them the policy wanted compressed. */
+    const send = (count: number): number =>
+      Array.from({ length: count }).filter(() => {
+        const { shouldCompress } = pays
+        now += 16
+        pays.sent(now, { bytes: CHUNK_SIZE, packing: shouldCompress ? packing : 0 })
+        return shouldCompress
+      }).length
+    pays.receiverIs('busy')
+    expect(send(160)).toBe(16)
+    pays.receiverIs('ready')
+    expect(send(160)).toBe(160 - 16)
+  })
+
   test('resumes compressing when throughput drops', () => {
     const pays = createCompressionPolicy(0)
     let now = 0
@@ -151,6 +171,7 @@ describe('adaptive compression', () => {
 })
 
 describe('chunk compression between peers', () => {
+  afterEach(() => void vi.restoreAllMocks())
   const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
   const contents = [
     Buffer.from('every chunk of this image says the same. '.repeat(2000)),
@@ -235,6 +256,51 @@ describe('chunk compression between peers', () => {
     const types: SwarmMessage['type'][] = []
     for await (const frame of ours.frames) if (types.push(decodeMessage(frame).type) === 4) break
     expect(types).toEqual(['bitmap', 'chunk', 'chunk', 'chunk'])
+  })
+
+  test('a receiver says in its requests that it is busy', async () => {
+    vi.spyOn(performance, 'eventLoopUtilization').mockImplementation(() => ({
+      active: performance.now(),
+      idle: 0,
+      utilization: 1,
+    }))
+    const [ours, theirs] = pair()
+    const { done, stop } = fetching(ours, storeOf([]).store)
+    const cancelled = expect(done).rejects.toThrow('cancelled')
+    const later = performance.now() + 1_000
+    for await (const frame of theirs.frames) {
+      const message = decodeMessage(frame)
+      if (message.type === 'open') {
+        vi.spyOn(performance, 'now').mockReturnValue(later)
+        await theirs.send(encodeMessage({ type: 'bitmap', has: Uint8Array.of(0b111), patches: false }))
+      }
+      if (message.type !== 'request') continue
+      expect(message.isBusy).toBe(true)
+      stop.abort()
+    }
+    await cancelled
+  })
+
+  test('a sender stops compressing for a receiver that says that it is busy', async () => {
+    const texts = Array.from({ length: 8 }, (_, at) => Buffer.alloc(256 * 1024, `chunk ${at}`))
+    const large = { ...image, index: texts.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength })) }
+    const [ours, theirs] = pair()
+    // With the clock stopped, compressing takes no time, so nothing else turns it off.
+    vi.spyOn(performance, 'now').mockReturnValue(0)
+    void serve(theirs, {
+      store: { ...storeOf(texts).store, image: () => large },
+      traffic: createTraffic(),
+      throttle: unthrottled,
+      hints: createReceivedHints(() => millis(Date.now())),
+      log: quiet,
+      superSeederOf: ({ index }) => createSuperSeeder(index.length),
+      opened: () => () => {},
+    })
+    await ours.send(encodeMessage({ type: 'open', image: digest, accepts: ['br'] }))
+    await ours.send(encodeMessage({ type: 'request', indexes: [...texts.keys()], isBusy: true }))
+    const types: SwarmMessage['type'][] = []
+    for await (const frame of ours.frames) if (types.push(decodeMessage(frame).type) === 9) break
+    expect(types).toEqual(['bitmap', ...Array(4).fill('packed'), ...Array(4).fill('chunk')])
   })
 
   test('discards an invalid compressed chunk and bans the sender', async () => {
