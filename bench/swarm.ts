@@ -28,6 +28,8 @@ const SETTINGS: readonly Setting[] = [
   { receivers: 8, mbit: 32, contenders: ['links', 'fleetd', RELEASED.name, 'aria2'], aim: { rival: RELEASED.name } },
   { receivers: 16, mbit: 8, contenders: ['links', 'fleetd', 'aria2'], aim: { rival: 'aria2', times: 1.15 } },
 ]
+/** fleetd may use this many times the CPU time of aria2. */
+const CPU_TIMES_ARIA2 = 1.5
 const CONTENDERS = [links, daemonsOf(CURRENT), daemonsOf(RELEASED), aria2, http]
 
 const { values } = parseArgs({
@@ -95,7 +97,23 @@ async function compare(setting: Setting): Promise<Figure[]> {
       { what: `${to}: ${name}, CPU use`, value: busyPercent, unit: `% of ${cpus().length}` },
     ]
   })
-  return [{ what: `${to}: the limit T*`, value: limit, unit: 's' }, ...figures]
+  return [{ what: `${to}: the limit T*`, value: limit, unit: 's' }, ...figures, ...besideAria2(to, results)]
+}
+
+function besideAria2(to: string, results: ReadonlyMap<string, { median: number; cpu: number }>): Figure[] {
+  const [ours, theirs] = [results.get(CURRENT.name), results.get(aria2.name)]
+  if (ours === undefined || theirs === undefined) return []
+  const ratio = (what: string, value: number, most: number): Figure => ({
+    what: `${to}: fleetd / aria2, ${what}`,
+    value,
+    unit: 'x',
+    target: `at most ${most}`,
+    held: value <= most,
+  })
+  return [
+    ratio('CPU time', ours.cpu / theirs.cpu, CPU_TIMES_ARIA2),
+    ratio('median receiver', ours.median / theirs.median, 1),
+  ]
 }
 
 async function measure(contender: Contender, { receivers, mbit }: Setting) {
