@@ -20,6 +20,7 @@ const ALL = [
   'oci',
   'network',
   'metering',
+  'logs',
   'sim',
 ]
 
