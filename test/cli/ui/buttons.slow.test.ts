@@ -3,6 +3,7 @@ import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
@@ -136,10 +137,17 @@ describeInBrowser('fleetctl ui with 30 apps in two groups', () => {
     await page.locator('.facts').getByText('v3').waitFor()
     await button('Scale').press('Enter')
     await page.getByLabel('Replicas').fill('2')
+    // The page then learns that an action has ended before it sees what that has changed.
+    await page.route(/\/v1\/apps\?/, async route => {
+      const response = await route.fetch()
+      await setTimeout(2_000)
+      await route.fulfill({ response })
+    })
     await page.keyboard.press('Enter')
     await page.getByText('The scaling is done.').waitFor()
     expect(shops()).toEqual(['v3', 'v3'])
     await press('Stop', 'The stop is done.')
+    await page.unrouteAll({ behavior: 'wait' })
     expect(shops()).toEqual([])
     await press('Start', 'The start is done.')
     expect(shops()).toEqual(['v3', 'v3'])

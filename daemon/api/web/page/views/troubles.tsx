@@ -21,16 +21,24 @@ interface PolledApps {
   /** Why the last poll failed. */
   readonly problem: string | undefined
   readonly troubles: readonly Trouble[]
+  /** Whether the list is from before `endedAction`. */
+  readonly isOutdated: boolean
 }
 
-/** Polls all apps, or one, and works out their troubles. A step of one of `rollouts` refreshes them at once. */
+/**
+ * Polls all apps, or one, and works out their troubles. A step of one of `rollouts` refreshes them at once, and so does
+ * the id of an action that has ended.
+ */
 export function useApps(
   fleet: Fleet,
   rollouts: readonly RolloutStatusView[],
   only?: { readonly group: string; readonly app: string },
+  endedAction?: string,
 ): PolledApps {
-  const refreshOn = rollouts.map(({ generation, phase }) => `${generation} ${phase}`).join()
+  const refreshOn = [...rollouts.map(({ generation, phase }) => `${generation} ${phase}`), endedAction].join()
   const answer = useAnswer<AppList>(`v1/apps?${new URLSearchParams(only)}`, POLL_MS, { refreshOn })
+  const before = useMemo(() => endedAction && answer, [endedAction])
+  const isOutdated = answer === before
   const query = new URLSearchParams(only && { group: only.group })
   const alerts = valueIn(useAnswer<{ alerts: Alert[] }>(`v1/alerts?${query}`, POLL_MS))?.alerts
   const promises = valueIn(useAnswer<PromisesView>(only ? undefined : 'v1/promises', PROMISES_POLL_MS))?.promises
@@ -41,9 +49,14 @@ export function useApps(
     () => troublesOf(fleet, list ?? { apps: [], unknown: [] }, alerts ?? [], promises),
     [fleet, list, alerts, promises],
   )
-  if (answer.state !== 'refused') return { list, troubles, problem: undefined }
+  if (answer.state !== 'refused') return { list, troubles, isOutdated, problem: undefined }
   const cause = answer.code === 'not-found' ? 'the daemon is too old to list apps; upgrade it' : answer.reason
-  return { list, troubles, problem: `${list === undefined ? 'No apps are shown' : 'This is out of date'}: ${cause}.` }
+  return {
+    list,
+    troubles,
+    isOutdated,
+    problem: `${list === undefined ? 'No apps are shown' : 'This is out of date'}: ${cause}.`,
+  }
 }
 
 /** `isLinked`: each trouble links to its app or hosts. */

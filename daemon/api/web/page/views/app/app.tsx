@@ -31,8 +31,15 @@ interface Props {
 export function App({ fleet, rollouts, group, name }: Props) {
   const ref = { group, app: name }
   const own = rollouts.filter(status => status.group === group && (status.app ?? name) === name)
-  const { list, problem, troubles } = useApps(fleet, own, ref)
-  const controls = useControls(ref)
+  const actions = useControls(ref)
+  const { list, problem, troubles, isOutdated } = useApps(
+    fleet,
+    own,
+    ref,
+    actions.isBusy ? undefined : actions.shown?.id,
+  )
+  // An action on the app as it was before the last one would be refused.
+  const controls = { ...actions, isBusy: actions.isBusy || isOutdated }
   const app = list?.apps[0]
   const shown = troubles.filter(each => isAbout(each, ref) || (each.kind === 'quorum-lost' && each.group === group))
   const status = own.find(({ generation }) => generation === app?.rollout?.generation)
