@@ -5,6 +5,7 @@ import { parse, stringify } from 'yaml'
 import type { LedgerView, RolloutStatusView } from '../../../protocol/index.ts'
 import { writeFiles } from '../../process/deploy/fleet.ts'
 import { type Daemon, sandbox } from '../../support/daemons.ts'
+import { getJson } from '../../support/http.ts'
 import { createWorld, type Host } from '../../support/netns.ts'
 import { votersBecome } from '../../support/voters.ts'
 import { eventually } from '../../support/wait.ts'
@@ -56,13 +57,13 @@ export async function lanFleet(count: number, flags: readonly string[] = [], { h
   while (added < count) await add()
   await votersBecome(live[0]!, Math.min(5, count - 1 + (count % 2)))
 
-  const ledger = (): Promise<LedgerView> => live[0]!.json('ledger', 'show', 'web')
+  const ledger = (): Promise<LedgerView> => getJson(live[0]!, '/v1/ledger/web')
   return {
     box,
     live,
     add,
     ledger,
-    status: (): Promise<RolloutStatusView> => live[0]!.json('rollout', 'status', '--group', 'web'),
+    status: (): Promise<RolloutStatusView> => getJson(live[0]!, '/v1/rollouts/web'),
     /** Writes a release, and returns the arguments that deploy it. */
     release(version: string, { check = 'true', hooks, rollout }: Release = {}): string[] {
       const run = {

@@ -28,13 +28,16 @@ sleep "$START_SECONDS" & wait $!
 /usr/bin/socat "TCP4-LISTEN:$PORT,reuseaddr,fork,backlog=511" 'EXEC:busybox httpd -i -h www,nofork' 2>/dev/null & wait $!`
 const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\r\\n"'
 
-describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start first: %s', { timeout: 300_000 }, kind => {
+// In a short run, test/netns/private-network/stacks.test.ts starts a container first under Docker.
+const KINDS = FULL ? ['program', 'podman', 'docker'] : ['program', 'podman']
+
+describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', { timeout: 300_000 }, kind => {
   let box: Sandbox
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
   let resolver: ChildProcess
   // A short run kills the daemon in both ways beside a program, and in one way beside a container.
-  const [isKilledInUpdate, isKilledInFailure] = [FULL || kind === 'program', FULL || kind !== 'docker']
+  const isKilledInUpdate = FULL || kind === 'program'
 
   const get = (): string => {
     const [program, ...prefix] = host.within
@@ -155,7 +158,7 @@ describe.skipIf(lacks(...NEEDS)).for(['program', 'podman', 'docker'])('start fir
     ).toEqual(['v1 stopped'])
   })
 
-  test.runIf(isKilledInFailure)('no request fails if the daemon is killed while it gives a release up', async () => {
+  test('no request fails if the daemon is killed while it gives a release up', async () => {
     const before = events().length
     daemon = await daemon.restart()
     await expectAnswers([isKilledInUpdate ? 'v3' : 'v1'], async () => {
