@@ -27,7 +27,7 @@ const KINDS = {
   spare: /^spare\//,
   /** Files that fleetd rebuilds or fetches again. */
   replaceable:
-    /^(format|accepts-releases|app-(ports|users)\.json|data\/\.owners\/.+|api-(key|cert)\.pem|state\/(time|roll|devices|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence)\/[^/]+)$/,
+    /^(format|accepts-releases|app-(ports|users)\.json|data\/\.owners\/.+|api-(key|cert)\.pem|state\/(time|roll|devices|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence|layers\/\w+\/listings)\/[^/]+)$/,
   /** Files whose loss has no effect. */
   disposable: /^(inventory|fleetd\.(pid|start)|damaged\/.+|layers\/\w+\/(app\.log.*|restarted-for))$/,
   slot: /^layers\/\w+\/slots\//,
