@@ -102,7 +102,7 @@ describeInBrowser('web UI with a deployed app', () => {
     writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
     await page.goto(url)
     await page.getByRole('row', { name: /^shop 1 of 2 healthy/ }).waitFor()
-    await page.locator('.troubles li', { hasText: /shop.*n1.*exit 1/ }).waitFor()
+    await page.locator('.troubles .is-problem', { hasText: /shop.*n1.*exit 1/ }).waitFor()
     await expectUsable()
   }, 60_000)
 })
