@@ -61,7 +61,7 @@ test(
       .map(file => file.replace('package/', ''))
     const named = ['LICENSE', 'README.md', 'package.json', 'dist/THIRD-PARTY.txt', 'dist/sbom.cdx.json']
     named.push('dist/schemas/fleetd-deploy.schema.json', 'dist/schemas/fleetd.schema.json')
-    named.push('dist/man/man1/fleetctl.1', 'dist/man/man8/fleetd.8', 'dist/fleetd-launcher')
+    named.push('dist/man/man1/fleetctl.1', 'dist/man/man8/fleetd.8', 'dist/fleetd-launcher', 'dist/fleetd-daemon.cache')
     const kinds =
       /^dist\/(fleetd(-[a-z0-9-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|system\/.+|node_modules\/(classic-level|koffi)\/.+)$/
     expect(files.filter(file => !kinds.test(file)).toSorted()).toEqual(named.toSorted())
