@@ -16,7 +16,7 @@ afterEach(() => place.close())
 
 const isRunning = (pid: number) => processInfo(pid)?.hasEnded === false
 
-/** Loads the module afresh, so that it has a log writer of its own, as a restarted daemon does. */
+/** Reloads the module, so that it has a log writer of its own, as a restarted daemon does. */
 async function daemon() {
   vi.resetModules()
   const { createProgramLog } = await import('../../../../../daemon/host/drivers/logs/program-log.ts')
