@@ -470,10 +470,7 @@ async function bundleControl(outdir, version) {
     splitting: true,
     chunkNames: 'fleetctl-[hash]',
     minifyIdentifiers: true,
-    // esbuild emits one file for each set of modules with the same importers. Importing cli/run.ts everywhere puts the
-    // code that all commands share into one file instead of a dozen, each of which takes a millisecond to load.
-    inject: ['cli/run.ts'],
-    plugins: [commanderWithoutProcesses(), requiredBuiltins()],
+    plugins: [commanderWithoutProcesses(), lazySegmenter(), requiredBuiltins()],
     // A plain shebang, because scripts call fleetctl in loops and a shell wrapper slows each start.
     banner: { js: `#!/usr/bin/env node\n${NODE_CHECK}${FROM_COMMONJS}` },
   })
@@ -492,6 +489,23 @@ function commanderWithoutProcesses() {
       onResolve({ filter: /^node:child_process$/ }, ({ importer }) =>
         importer.includes('/node_modules/commander/') ? { path } : undefined,
       )
+    },
+  }
+}
+
+/**
+ * fast-wrap-ansi creates an Intl.Segmenter as it loads, which reads ICU's data. It needs one only to split a long word
+ * that is not ASCII.
+ * @returns {import('esbuild').Plugin}
+ */
+function lazySegmenter() {
+  const eager = 'new Intl.Segmenter()'
+  return {
+    name: 'lazy-segmenter',
+    setup({ onLoad }) {
+      onLoad({ filter: /\/fast-wrap-ansi\/lib\/main\.js$/ }, ({ path }) => ({
+        contents: readFileSync(path, 'utf8').replace(eager, `{ segment: word => ${eager}.segment(word) }`),
+      }))
     },
   }
 }
