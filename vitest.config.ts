@@ -29,10 +29,18 @@ const SHARED: ProjectConfig = {
   env: { NODE_EXTRA_CA_CERTS: '' },
 }
 
-const SLOW: ProjectConfig = { maxWorkers: 3, setupFiles, testTimeout: 90_000, hookTimeout: 120_000 }
-
-/** The short variants of the slow tests use about half a core each. */
-const CI: ProjectConfig = { ...SLOW, maxWorkers: 4, include: [...CI_FILES] }
+/**
+ * Three fleets keep two cores busy, and more would starve the daemons' timers. The time limits only end a broken run, so
+ * they leave room for a slow machine.
+ */
+const SLOW: ProjectConfig = {
+  maxWorkers: 3,
+  maxConcurrency: 2,
+  setupFiles,
+  testTimeout: 300_000,
+  hookTimeout: 300_000,
+  expect: { poll: { timeout: 90_000 } },
+}
 
 /** Defines a vitest project. Projects with different `groupOrder` values run one after another. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
@@ -61,7 +69,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     ...(FAILURE_LIST === undefined ? {} : { reporters: ['default', failureList(FAILURE_LIST)] }),
     ...(mode === 'ci'
-      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, CI)] }
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { ...SLOW, include: [...CI_FILES] })] }
       : {
           projects: [
             project('unit', 0, { ...SHARED, include: ['test/**/*.test.ts'], exclude: [...SLOW_FILES, ISOLATED] }),

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { expectExit } from '../process/deploy/fleet.ts'
 import { DAEMON, deployOf, NOBODY, OWN_USER, usersOf } from '../process/isolation/app-users.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
@@ -9,8 +9,6 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
 import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
 // fleetd 0.3 deploys three apps to n0, which is then upgraded. n1 stays on 0.3. The tests run in order.
-
-vi.setConfig({ testTimeout: 120_000 })
 
 describe.skipIf(lacks('root'))('apps that fleetd 0.3 deployed', () => {
   let box: Sandbox
@@ -36,7 +34,7 @@ describe.skipIf(lacks('root'))('apps that fleetd 0.3 deployed', () => {
     await admin().json(...deployOf(box, 'postgres', DB, { group: 'data' }))
     host = await host.restart({ program: FLEETD })
     await membersThat(admin(), 2, isAlive)
-  }, 300_000)
+  })
   afterAll(() => box?.close())
 
   test('keep their users and their data through the upgrade and a restart', async () => {

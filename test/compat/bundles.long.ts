@@ -55,7 +55,7 @@ test("fleetd 0.1 and the current fleetd import each other's bundles, with either
   expect(magic).toBe('fleetd bundle 2')
   expect((await old.run('image', 'import', file)).stderr).toMatch(/bundle/)
   await expect(exported(oldDaemon, 'shop:1.1', '--bundle-format', '2')).rejects.toThrow(/daemon runs fleetd 0.1/)
-}, 120_000)
+})
 
 test('fleetd 0.1 and the current fleetd fetch successive image versions from each other', async () => {
   const { current, old } = await mixedFleet()
@@ -69,4 +69,4 @@ test('fleetd 0.1 and the current fleetd fetch successive image versions from eac
       await to.json('image', 'fetch', digest)
       await to.json('image', 'verify', digest)
     }
-}, 120_000)
+})

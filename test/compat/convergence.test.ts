@@ -57,4 +57,4 @@ test('an upgraded host takes part in rollouts while the other voters still run f
   await membersThat(old, 4, serves('v2'))
   expect(startsOn(box, 'n3').map(({ version }) => version)).toEqual(['v2', 'v1', 'v2'])
   expect(mostAtOnce(disrupted.list())).toBe(1)
-}, 120_000)
+})

@@ -8,20 +8,16 @@ beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), 
 test.each([
   ['0.1', V0_1],
   ['0.2', V0_2],
-])(
-  "fleetd %s can form a new group after the fleet's first node leaves",
-  async (_, { fleetd: program }) => {
-    const box = await sandbox()
-    onTestFinished(() => box.close())
-    const founder = await box.start({ name: 'n0', init: true, group: 'web' })
-    const heir = await addHost(box, founder, { name: 'n1' })
-    await votersBecome(heir, [founder])
-    await founder.json('leave')
-    await founder.exited()
+])("fleetd %s can form a new group after the fleet's first node leaves", async (_, { fleetd: program }) => {
+  const box = await sandbox()
+  onTestFinished(() => box.close())
+  const founder = await box.start({ name: 'n0', init: true, group: 'web' })
+  const heir = await addHost(box, founder, { name: 'n1' })
+  await votersBecome(heir, [founder])
+  await founder.json('leave')
+  await founder.exited()
 
-    const old = await Promise.all(['n2', 'n3'].map(name => addHost(box, heir, { name, group: 'db', program })))
-    await votersBecome(old[0]!, [heir, ...old], 'db')
-    await expect(founder.restart({ program, init: false })).rejects.toThrow('written by a newer fleetd')
-  },
-  180_000,
-)
+  const old = await Promise.all(['n2', 'n3'].map(name => addHost(box, heir, { name, group: 'db', program })))
+  await votersBecome(old[0]!, [heir, ...old], 'db')
+  await expect(founder.restart({ program, init: false })).rejects.toThrow('written by a newer fleetd')
+})

@@ -9,7 +9,7 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
 
 beforeAll(() => buildRelease(V0_3), BUILD_TIMEOUT_MS)
 
-describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('%s', { timeout: 180_000 }, kind => {
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('%s', kind => {
   const host = useEngineHost(kind, { program: V0_3.fleetd })
 
   test("a container that fleetd 0.3 started keeps the data and the owners in its image's VOLUME", async () => {

@@ -25,18 +25,14 @@ async function interfaceOf(tree: string): Promise<{ names: string[]; config: Sch
   return JSON.parse(stdout)
 }
 
-test.each(RELEASES)(
-  'every command, flag, exit code, variable and setting of $version still exists',
-  async release => {
-    const [old, next] = [await interfaceOf(release.root), current.interface]
-    expect(old.names).toEqual(expect.arrayContaining(['fleetctl rollout start --soak VALUE', 'FLEETD_DATA_DIR']))
-    expect(old.names.includes('fleetctl deploy')).toBe(release !== V0_1)
-    expect(old.names.filter(name => !next.names.includes(name))).toEqual([])
-    expect(old.config.properties).toHaveProperty('layers')
-    expect(breakingChanges(old.config, next.config, 'input', 'config')).toEqual([])
-  },
-  60_000,
-)
+test.each(RELEASES)('every command, flag, exit code, variable and setting of $version still exists', async release => {
+  const [old, next] = [await interfaceOf(release.root), current.interface]
+  expect(old.names).toEqual(expect.arrayContaining(['fleetctl rollout start --soak VALUE', 'FLEETD_DATA_DIR']))
+  expect(old.names.includes('fleetctl deploy')).toBe(release !== V0_1)
+  expect(old.names.filter(name => !next.names.includes(name))).toEqual([])
+  expect(old.config.properties).toHaveProperty('layers')
+  expect(breakingChanges(old.config, next.config, 'input', 'config')).toEqual([])
+})
 
 type Content = Readonly<Record<string, { readonly schema?: Schema; readonly 'x-update'?: Schema }>>
 interface Operation {
@@ -94,7 +90,6 @@ test.each(RELEASES)(
     )
     expect(changes).toEqual([])
   },
-  60_000,
 )
 
 const OLD = z.object({ hosts: z.array(z.object({ name: z.string(), state: z.enum(['up', 'down']).nullable() })) })

@@ -12,7 +12,7 @@ import { isAlive, isGarbled, membersThat, type Operator, operator } from './supp
 // Upgrades three fleetd 0.2 hosts that have two apps, a paused rollout and an outstanding permit. The tests run in
 // order.
 
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 const AT_ONCE = { rollout: { strategy: 'at-once' } }
 

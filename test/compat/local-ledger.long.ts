@@ -18,7 +18,6 @@ const kill = (daemon: Daemon) => {
 // The device spends most of the time waiting for voters that are gone, so the releases run side by side.
 test.concurrent.for(RELEASES)(
   'an offline device keeps a local ledger written by fleetd $version across an upgrade and a downgrade',
-  { timeout: 240_000 },
   async ({ fleetd: program }, { expect, onTestFinished }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

@@ -1,6 +1,6 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { processInfo } from '../../daemon/host/drivers/process/process-table.ts'
 import { readersOf as readersOfPipe } from '../daemon/host/drivers/logs/support.ts'
 import { deploy, expectExit, PATIENT } from '../process/deploy/fleet.ts'
@@ -10,8 +10,6 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
 import { isRunning } from './support.ts'
 
 // One app is started by fleetd 0.3 and one by this version. Both count aloud throughout. The tests run in order.
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 /** While the file `pause` exists, the app prints nothing, and writes its last number to `last`. */
 const COUNTS = `cd "$FLEET_DATA"; i=0

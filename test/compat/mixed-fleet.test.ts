@@ -52,7 +52,7 @@ beforeAll(async () => {
   await start('old-2', OLD_FLEETD, await invite('new'))
   await membersThat(ctlOf('old', 'old'), 3, isAlive)
   await membersThat(ctlOf('new', 'new'), 3, isAlive)
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 /**
@@ -96,7 +96,7 @@ test('old and new daemons act as voters of the same ledger', async () => {
   })
   expect(voters.map(({ name }) => name).sort()).toEqual(HOSTS.toSorted())
   await membersThat(ctl, 3, serves('v1'))
-}, 60_000)
+})
 
 test.each([
   { fleetctl: 'old', daemon: 'new', version: 'v2' },
@@ -119,7 +119,6 @@ test.each([
       expect(startsOn(box, host).slice(-3), host).toMatchObject([{ version }, { version: bad }, { version }])
     expect((await ctl.json<LedgerView>('ledger', 'show', 'web')).denied).toContain(digest)
   },
-  90_000,
 )
 
 const READS = [
@@ -142,7 +141,6 @@ test.each([
     const results = await Promise.all(READS.map(line => limit(read, line)))
     expect(results.filter(({ code, stdout }) => code !== 0 || isGarbled(stdout))).toEqual([])
   },
-  90_000,
 )
 
 test('if fleetd is too old on some hosts, deploy lists them and fails without changing anything', async () => {
@@ -179,4 +177,4 @@ test('deploys and restarts a release on the only up-to-date host while voters ru
   const [host] = await membersThat(old, 1, ({ layers }) => layers.some(({ layer }) => layer === 'worker'))
   expect(host!.name).toBe('new-1')
   expect(await old.json('rollout', 'status')).toMatchObject({ phase: 'done', ok: 1 })
-}, 90_000)
+})

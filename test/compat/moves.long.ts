@@ -28,7 +28,7 @@ beforeAll(async () => {
   row = rowOn(1)
   await upgrade(0)
   await upgrade(1)
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 test('a move to a host with fleetd 0.3 and an exclusive app are refused, and the app stays', async () => {

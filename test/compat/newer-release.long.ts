@@ -148,4 +148,4 @@ test('preserves unknown fields from a newer fleetd, but rejects a plan or policy
   await expect.poll(() => policyAt(other), POLL).toMatchObject({ version: 4, freeze: 'weekends' })
   await membersThat(ctl, 1, ({ needsUpgrade }) => needsUpgrade !== undefined)
   await membersThat(ctl, 3, ({ status }) => status === 'alive')
-}, 240_000)
+})

@@ -32,4 +32,4 @@ test('a non-voting 0.1 member can start, pause and undo a rollout, and be draine
     voters: [{ name: 'n0' }],
     permits: [{ name: 'n1', kind: 'drain' }],
   })
-}, 120_000)
+})

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import type { ImageList } from '../../protocol/index.ts'
 import { expectExit, writeFiles } from '../process/deploy/fleet.ts'
@@ -10,8 +10,6 @@ import { isAlive, membersThat, type Operator, operator } from './support.ts'
 
 // Version 0.2 does not support preDeploy. These tests check that neither fleetctl 0.2 nor fleetd 0.2 can start a
 // rollout that would skip a release's preDeploy command.
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let host: Daemon

@@ -73,7 +73,7 @@ test('random actions on an old-format ledger give the same results as in fleetd 
     ),
   )
   expect(hasTrimmedHistory).toBe(true)
-}, 120_000)
+})
 
 /** Adds the record of each app's data, which 0.3 does not know and must carry along. */
 function withDataRecorded(value: Extract<LedgerValue, { format: 3 }>): typeof value {
@@ -122,7 +122,7 @@ test("random actions that fleetd 0.3 knows give the same results as in 0.3, and 
       ...'claim-preDeploy finish-preDeploy claim-report finish-report'.split(' '),
     ]),
   )
-}, 120_000)
+})
 
 test('a stack is not deployed while a voter runs 0.3, which would refuse to change the ledger meanwhile', async () => {
   const released = await moduleOf<typeof current>(V0_3, 'rollout/ledger/index.ts')

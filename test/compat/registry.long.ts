@@ -52,7 +52,7 @@ test("a 0.1 node follows a peer's --oci-keep expiry, and serves its replica of a
   expect(await statusOf(`${atOld}/manifests/${second.manifest}`)).toBe(200)
   const layer = await (await fetch(`${atOld}/blobs/${second.layer}`)).arrayBuffer()
   expect(digestOf(Buffer.from(layer), 'sha512')).toBe(second.layer)
-}, 120_000)
+})
 
 test("old and new daemons respect each other's data directory lock, and reclaim it after kill -9", async () => {
   const current = await box.start({ name: 'n0', init: true })
@@ -69,4 +69,4 @@ test("old and new daemons respect each other's data directory lock, and reclaim 
   await old.exited()
   const upgraded = await old.restart({ program: FLEETD })
   expect(pidFile()).toBe(`${upgraded.process.pid}\n`)
-}, 120_000)
+})

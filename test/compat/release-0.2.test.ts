@@ -19,7 +19,7 @@ const COMMAND =
   'echo "$(cat version) $DATABASE_URL" >> "$FLEET_DATA/starts"; echo "serving $(cat version)"; exec sleep 3600'
 
 // Raise the timeouts, because each test runs several rollouts or dozens of commands.
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 let box: Sandbox
 let upgraded: Daemon

@@ -13,7 +13,7 @@ import { type Operator, operator } from './support.ts'
 // A machine gets a new fleetd with a new system, and the daemons of both systems use one data directory. Systems whose
 // names begin with "new" have the current fleetd, and the others have 0.3. The tests run in order.
 
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 describe.skipIf(lacks(...MOUNTS))('a machine that fleetd 0.3 has updated', () => {
   let box: Sandbox

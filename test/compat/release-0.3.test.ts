@@ -15,7 +15,7 @@ import { isGarbled, isRunning, metricNames, type Operator, operator } from './su
 // Starts three voters on fleetd 0.3 and deploys three apps. The database's host is upgraded first, and the other hosts
 // at the end. The tests run in order.
 
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 const POLL = { timeout: 90_000, interval: 200 }
 const SECRET = 'hunter2hunter2'

@@ -29,7 +29,7 @@ const TREES: Readonly<Record<string, (directory: string) => void>> = {
 }
 
 // Raise the timeouts, because each test runs several rollouts or dozens of commands.
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 let box: Sandbox
 let host: Daemon

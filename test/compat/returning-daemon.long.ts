@@ -18,7 +18,7 @@ import {
 
 // Host n2 is offline while the rest of its group is upgraded and migrates the ledger format. The tests run in order.
 
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+vi.setConfig({ hookTimeout: 400_000 })
 
 beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
 

@@ -1,10 +1,8 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { deploy, expectExit, PATIENT } from '../process/deploy/fleet.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let host: Daemon

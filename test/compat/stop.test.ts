@@ -1,12 +1,10 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { deployOf, running } from '../process/apps/support.ts'
 import { succeeds } from '../process/data/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from './old-build.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let host: Daemon

@@ -10,7 +10,7 @@ import { operator } from './support.ts'
 
 // Three voters start on fleetd 0.3. `office` runs the current version, and is no voter. The tests run in order.
 
-vi.setConfig({ testTimeout: 180_000, hookTimeout: BUILD_TIMEOUT_MS })
+vi.setConfig({ hookTimeout: BUILD_TIMEOUT_MS })
 
 let box: Sandbox
 let voters: Daemon[]

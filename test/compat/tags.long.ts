@@ -41,7 +41,7 @@ test('0.1 accepts members, invites and plans that use tag keys such as k8s.io/ro
   expect(await operator(OLD_FLEETCTL, box, downgraded).json('tags')).toEqual({ tags: { rack: '7' } })
   const upgraded = await downgraded.restart({ program: FLEETD, flags: ['--tag', 'k8s.io/role=node'] })
   expect(await upgraded.json('tags')).toMatchObject({ tags: { 'team/name': 'shop', 'k8s.io/role': 'node' } })
-}, 180_000)
+})
 
 test('gossips large tags to a 0.1 node, and rejects tags whose total size is over the limit', async () => {
   const full = Object.fromEntries(Array.from({ length: 14 }, (_, at) => [`t${at + 10}`, 'x'.repeat(481)]))
@@ -67,4 +67,4 @@ test('gossips large tags to a 0.1 node, and rejects tags whose total size is ove
   writeFileSync(join(box.dir, 'n1.yaml'), stringify({ tag: extra }))
   plain.kill('SIGHUP')
   await eventually('the reload to be refused', () => plain.log().includes(message), { seen: plain.log })
-}, 180_000)
+})

@@ -51,7 +51,7 @@ beforeAll(async () => {
   const { token } = await oldCtl.json<{ token: string }>('invite', '--ttl', '1h', '--group', 'late')
   before = { state: await storedState(), audit: await auditLog(), metrics: await metricNames(host), token }
   host = await host.restart({ program: FLEETD })
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 async function revokeMember(): Promise<void> {
@@ -176,7 +176,7 @@ test('accepts bundles and plans from 0.1, and still refuses an image that failed
   expect(await get('/v1/ledger/web')).not.toMatchObject({ perApp: true })
   await old.json('leave')
   await old.exited()
-}, 120_000)
+})
 
 test('signs images with a publisher key created by fleetctl 0.1', async () => {
   const { digest } = await buildApp(operator(FLEETCTL, box, host, publisherKey()), writeApp(box, 'v4'), 'v4')
@@ -207,7 +207,7 @@ test('after a downgrade, 0.1 keeps the program running and completes a rollout',
   expect(await oldCtl.json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
   await oldCtl.json(...rolloutOf('v4'))
   await membersThat(oldCtl, 1, serves('v4'))
-}, 120_000)
+})
 
 const runsWorker = ({ layers }: MemberView): boolean =>
   layers.some(({ layer, state, health }) => layer === 'worker' && state === 'running' && health === 'passing')
@@ -218,7 +218,7 @@ test('with "releases: true" the upgraded daemon runs a release', async () => {
   await newCtl.json('deploy', writeRelease(box, 'worker'))
   await membersThat(oldCtl, 1, runsWorker)
   expect(await get('/v1/ledger/web')).toMatchObject({ perApp: true })
-}, 60_000)
+})
 
 test('0.1 refuses to open a data directory that holds a release, and leaves it intact', async () => {
   const stored = await storedState()
@@ -233,4 +233,4 @@ test('0.1 refuses to open a data directory that holds a release, and leaves it i
   await membersThat(newCtl, 1, member => runsWorker(member) && serves('v4')(member))
   expect(await storedState()).toEqual(stored)
   expect(startsOn(box, 'n0')).toEqual(starts)
-}, 60_000)
+})

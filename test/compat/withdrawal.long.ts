@@ -32,5 +32,4 @@ test.each(RELEASES)(
     await votersBecome(old[0]!, 3)
     expect(await old[0]!.json('ledger', 'show', 'web')).toMatchObject({ epoch: epoch + 1 })
   },
-  180_000,
 )

@@ -1,4 +1,4 @@
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { deployOf, POLL, running } from '../process/apps/support.ts'
 import { expectExit } from '../process/deploy/fleet.ts'
 import { FLEETD, sandbox } from '../support/daemons.ts'
@@ -10,7 +10,6 @@ import { BUILD_TIMEOUT_MS, buildRelease, V0_2 } from './old-build.ts'
 // old ledger format, whose reducer would add the image to the deny list. To prevent that, the voter must end the
 // rollout before the write-off.
 
-vi.setConfig({ testTimeout: 240_000 })
 beforeAll(() => buildRelease(V0_2), BUILD_TIMEOUT_MS)
 
 test('a group with a 0.2 voter rolls back when the canary is written off', async () => {

@@ -106,7 +106,7 @@ describe('cloud-init', { timeout: 600_000 }, () => {
   )
 })
 
-describe('GitHub Actions', { timeout: 180_000 }, () => {
+describe('GitHub Actions', () => {
   const GUIDE = 'docs/guides/github-actions.md'
   const workflow = blockOf(GUIDE, 'yaml')
   const ci = read('docs/guides/ci.md')

@@ -64,7 +64,6 @@ function withTraffic(host: Computer, fired: string[], printed: string[]): Comput
 
 test.skipIf(lacks(...NAMESPACES))(
   'migrating a live Serf cluster to fleetd delivers every event once, with no false leave or failure',
-  { timeout: 230_000 },
   async ({ skip }) => {
     skip(lacks('serf'))
     const { computers, close } = await office(NAMES)

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { test, vi } from 'vitest'
+import { test } from 'vitest'
 import { office } from '../support/hosts.ts'
 import { lacks } from '../support/needs.ts'
 import { follow } from './follow.ts'
@@ -16,9 +16,6 @@ const pages = readdirSync(DOCS, { recursive: true, encoding: 'utf8' })
     const setup = setupOf(text)
     return setup === undefined || setup.by !== undefined ? [] : [{ file, text, setup }]
   })
-
-// Run two guides at once, because each spends about half of its time waiting.
-vi.setConfig({ maxConcurrency: 2 })
 
 test.concurrent.for(pages)(
   'the commands of $file give the output shown',

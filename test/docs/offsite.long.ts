@@ -12,20 +12,16 @@ const guide = readFileSync(resolve(import.meta.dirname, '../../docs/guides/offsi
 const setup = setupOf(guide)!
 
 // `rclone serve s3` needs rclone 1.65, which is newer than Debian 12's.
-test.skipIf(lacks(...needsOf(setup)))(
-  'a new fleet, and restic alone, restore from S3 by the guide',
-  { timeout: 300_000 },
-  async () => {
-    const hosts = await office([...setup.fleet!, ...setup.hosts!])
-    onTestFinished(hosts.close)
-    const storage = hosts.computers.get('storage')!
-    const rclone = execFileSync('sh', ['-c', 'command -v rclone'], { encoding: 'utf8' }).trim()
-    await mustType(
-      storage,
-      `mkdir s3; ${rclone} serve s3 s3 --addr :9000 --auth-key backup,from-your-provider >s3.log 2>&1 &`,
-    )
-    await eventually('the S3 server', () => mustType(storage, 'curl --silent http://storage:9000/'))
-    await setUp(hosts, setup)
-    expect(await follow(guide, hosts.computers)).toBeGreaterThan(0)
-  },
-)
+test.skipIf(lacks(...needsOf(setup)))('a new fleet, and restic alone, restore from S3 by the guide', async () => {
+  const hosts = await office([...setup.fleet!, ...setup.hosts!])
+  onTestFinished(hosts.close)
+  const storage = hosts.computers.get('storage')!
+  const rclone = execFileSync('sh', ['-c', 'command -v rclone'], { encoding: 'utf8' }).trim()
+  await mustType(
+    storage,
+    `mkdir s3; ${rclone} serve s3 s3 --addr :9000 --auth-key backup,from-your-provider >s3.log 2>&1 &`,
+  )
+  await eventually('the S3 server', () => mustType(storage, 'curl --silent http://storage:9000/'))
+  await setUp(hosts, setup)
+  expect(await follow(guide, hosts.computers)).toBeGreaterThan(0)
+})

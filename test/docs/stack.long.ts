@@ -15,7 +15,7 @@ import { STACK_NEEDS } from './stack-needs.ts'
 const ROOT = resolve(import.meta.dirname, '../..')
 const NAMES = ['prod1', 'prod2', 'staging1']
 
-describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', () => {
   let hosts: Office
   let operator: Computer
 
@@ -27,7 +27,7 @@ describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', { timeout: 120_000 }, (
     operator = hosts.computers.get('prod1')!
     cpSync(join(ROOT, 'examples/stack'), join(operator.home, 'examples/stack'), { recursive: true })
     await setUp(hosts, { fleet: NAMES, with: ['resolver', 'ingress'] })
-  }, 180_000)
+  })
   afterAll(() => hosts?.close())
 
   test('every command of the guide succeeds with the output shown', { timeout: 900_000 }, async () => {

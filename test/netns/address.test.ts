@@ -16,7 +16,7 @@ describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
     box = await sandbox()
     hosts = hostsOn(world, world.lan(), 4)
     daemons = await fleetOn(box, hosts)
-  }, 120_000)
+  })
   afterAll(async () => {
     await box?.close()
     world?.close()
@@ -39,7 +39,7 @@ describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
     readdress(hosts[3]!, '10.77.0.4/24', '10.77.0.104/24')
     await allKnow('n3', '10.77.0.104')
     await allSeeAlive(daemons)
-  }, 120_000)
+  })
 
   test('peers learn an address that changed while the daemon was stopped', async () => {
     const stopped = daemons[2]!
@@ -53,7 +53,7 @@ describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
     daemons[2] = await stopped.restart()
     await allSeeAlive(daemons)
     await allKnow('n2', '10.77.0.103')
-  }, 120_000)
+  })
 
   test("a daemon restarted behind a firewall dials its only live peer at that peer's new address", async () => {
     const [caller, ...others] = daemons as [Daemon, ...Daemon[]]
@@ -67,5 +67,5 @@ describe.skipIf(lacks(...NAMESPACES))('host address changes', () => {
       seconds: 60,
     })
     expect((await statuses(others[2]!)).get('n0')).toBe('alive')
-  }, 120_000)
+  })
 })

@@ -75,7 +75,7 @@ describe.skipIf(lacks(...NAMESPACES))('hosts with container bridges', () => {
       async () => (await addressesAt(first, 'n1'))[0] === multiaddr('10.9.7.1'),
     )
     expect(await addressesAt(first, 'n1')).toContain(multiaddr(addressOf(1)))
-  }, 120_000)
+  })
 
   test('--interface rejects an unknown name, listing the valid ones, but waits for a missing address', async () => {
     const host = hostAt(world, lan, 0, host => host.plug(world.lan(), 'wg0', []))
@@ -92,5 +92,5 @@ describe.skipIf(lacks(...NAMESPACES))('hosts with container bridges', () => {
       'the address of wg0',
       async () => (await addressesAt(daemon, 'n0')).join() === multiaddr('10.8.0.1'),
     )
-  }, 120_000)
+  })
 })

@@ -61,7 +61,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     }))) as [Daemon, Daemon, Daemon]
     await allSeeAlive([n0, n1, n2])
     await eventually('all three to be voters', async () => (await voters()).length === 3)
-  }, 120_000)
+  })
   afterAll(async () => {
     // A lazy unmount frees the directory while processes still use the disk.
     if (box !== undefined) execFileSync('umount', ['--lazy', disk()])
@@ -109,7 +109,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
       ...mend,
       what: expect.stringMatching(/^the clock of this host is (2m|1m 5\ds) ahead, according to 2 of 2 members$/),
     })
-  }, 120_000)
+  })
 
   test('warns about a host that runs a different fleetd version', async () => {
     expect(await one(n0, 'versions')).toMatchObject({
@@ -118,7 +118,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
       on: 'n2',
       run: 'fleetctl version',
     })
-  }, 120_000)
+  })
 
   test('reports a nearly full disk until space is freed', async () => {
     const ballast = join(disk(), 'ballast')
@@ -133,7 +133,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     })
     rmSync(ballast)
     await gone(n2, 'disk')
-  }, 120_000)
+  })
 
   test('reports a firewalled port on both the blocked host and a peer', async () => {
     hosts[2]!.drop(`tcp dport ${PORT} tcp flags & (syn | ack) == syn`)
@@ -153,7 +153,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     })
     hosts[2]!.hearAll()
     await gone(n0, 'ports')
-  }, 180_000)
+  })
 
   test('distinguishes an unreachable host from a stopped daemon', async () => {
     hosts[2]!.cable('eth0', 'down')
@@ -183,7 +183,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
         (await found(n0, 'members')).of[0]?.what === 'n2 has failed: the host is up, but fleetd is not running',
       { seconds: 60 },
     )
-  }, 240_000)
+  })
 
   test('warns when one of three voters is down, and reports a lost quorum when two are', async () => {
     expect(await one(n0, 'quorum')).toMatchObject({
@@ -208,7 +208,7 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
     })
     n1 = await n1.restart()
     expect(await one(n0, 'quorum')).toMatchObject({ severity: 'warning', on: 'n2', run: 'systemctl start fleetd' })
-  }, 240_000)
+  })
 
   test('reports a cloned data directory on both the original host and the clone', async () => {
     cpSync(disk(), join(box.dir, 'copy'), { recursive: true, filter: path => !path.endsWith('.sock') })
@@ -224,5 +224,5 @@ describe.skipIf(lacks(...NAMESPACES))('fleetctl doctor on three hosts', () => {
         run: 'fleetctl invite',
       })
     expect(n2.log()).toContain('"event":"twin"')
-  }, 240_000)
+  })
 })

@@ -31,7 +31,7 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
     expect(members.map(({ addrs }) => addrs.join()).sort()).toEqual(
       [1, 2, 3].map(index => `/ip6/fd77::${index}/tcp/7946`),
     )
-  }, 120_000)
+  })
 
   test('dual-stack members stay alive when either IPv4 or IPv6 is blocked', async () => {
     const { hosts, daemons } = await fleet(
@@ -46,7 +46,7 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
       await allSeeAlive(daemons)
       for (const host of hosts) host.hearAll()
     }
-  }, 180_000)
+  })
 
   test('does not mark any member as failed in a mix of IPv4-only, IPv6-only and dual-stack hosts', async () => {
     const { daemons } = await fleet(
@@ -58,5 +58,5 @@ describe.skipIf(lacks(...NAMESPACES))('IP address families', () => {
     await passed(20)
     await allSeeAlive(daemons)
     for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])
-  }, 180_000)
+  })
 })

@@ -82,5 +82,5 @@ describe.skipIf(lacks(...NAMESPACES))('--lan-only', () => {
       everything.every(packets => packets().length > 0),
     )
     for (const { stop } of captures) stop()
-  }, 180_000)
+  })
 })

@@ -27,20 +27,20 @@ describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', ()
     token = formatToken({ ...parseToken(printed.token, millis(Date.now())), bootstrap: [] })
     daemons = [first]
     for (const host of hosts.slice(1)) daemons.push(await box.start({ ...on(host), flags, mdns: true, join: [token] }))
-  }, 120_000)
+  })
   afterAll(async () => {
     await box?.close()
     world?.close()
   })
 
-  test('five hosts discover each other through mDNS alone', () => allSeeAlive(daemons), 90_000)
+  test('five hosts discover each other through mDNS alone', () => allSeeAlive(daemons))
 
   test('a host rejoins after its interface is removed and added again', async () => {
     hosts[4]!.unplug('eth0')
     await allSee(daemons.slice(0, 4), { n0: 'alive', n1: 'alive', n2: 'alive', n3: 'alive', n4: 'failed' })
     hosts[4]!.plug(lan, 'eth0', ['10.77.0.5/24'])
     await allSeeAlive(daemons)
-  }, 120_000)
+  })
 
   test('a daemon that starts before its host has an interface discovers the fleet', async () => {
     const late = world.host('late')
@@ -49,7 +49,7 @@ describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', ()
     late.plug(lan, 'eth0', ['10.77.0.6/24'])
     await allSeeAlive([...daemons, daemon])
     daemons.push(daemon)
-  }, 120_000)
+  })
 
   test('a daemon of another fleet is not admitted and learns of no members', async () => {
     const theirs = await sandbox()
@@ -64,7 +64,7 @@ describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', ()
     } finally {
       await theirs.close()
     }
-  }, 90_000)
+  })
 
   test('a host on two LANs discovers peers on both', async () => {
     const other = world.lan()
@@ -76,5 +76,5 @@ describe.skipIf(lacks(...NAMESPACES))('LAN discovery without join addresses', ()
       const [near, far] = [await statuses(daemons[0]!), await statuses(daemon)]
       return near.get('beyond') === 'alive' && far.get('n0') === 'alive'
     })
-  }, 90_000)
+  })
 })

@@ -88,7 +88,7 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
     publish(addressOf(0), ...moved)
     for (const host of hosts) host.hearAll()
     await allSeeAlive([...first, ...second], 45)
-  }, 120_000)
+  })
 
   test('--lan-only queries a name server on the LAN, never a local forwarder', async () => {
     publish(addressOf(0))
@@ -110,5 +110,5 @@ describe.skipIf(lacks(...NAMESPACES))('DNS names in --join', () => {
 
     await second.restart({ flags: [] })
     await eventually('the forwarder to be asked without --lan-only', () => askedOfStub().includes(NAME))
-  }, 120_000)
+  })
 })

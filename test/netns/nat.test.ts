@@ -24,7 +24,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     const hosts = [...hostsOn(world, wan, 2), ...[2, 3].flatMap(at => natSite(world, wan, at, [`n${at}`]).hosts)]
     const app = { driver: 'process', command: ['sleep', '3600'] }
     daemons = (await fleetOn(box, hosts, { group: 'web', layers: { app } })) as typeof daemons
-  }, 120_000)
+  })
   afterAll(async () => {
     await box?.close()
     world?.close()
@@ -60,7 +60,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
       'the two to admit each other',
       () => linked(daemons[2], daemons[3]) && linked(daemons[3], daemons[2]),
     )
-  }, 90_000)
+  })
 
   test('NATed hosts acknowledge a query without falling back to gossip', async () => {
     const { code, stdout, stderr } = await daemons[2].ctl('--format', 'json', '--timeout', '3s', 'query', 'who')
@@ -68,7 +68,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     const acks = stdout.split('\n').filter(line => line.includes('"ack"'))
     expect(acks.map(line => (JSON.parse(line) as { name: string }).name).sort()).toEqual(['n0', 'n1', 'n2', 'n3'])
     expect(daemons[3].log()).not.toContain('failed to send query answer to peer')
-  }, 60_000)
+  })
 
   test('a NATed host fetches an image that only the other NATed host has', async () => {
     writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))
@@ -78,7 +78,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     expect(fetched.code, fetched.stderr).toBe(0)
     const { peers } = await daemons[3].json<{ peers: { name: string; bytes: number }[] }>('image', 'peers', digest)
     expect(peers.filter(({ bytes }) => bytes > 0).map(({ name, bytes }) => `${name} ${bytes}`)).toEqual([`n2 ${IMAGE}`])
-  }, 90_000)
+  })
 
   test('a rolling update started on a NATed host completes', async () => {
     const dir = join(box.dir, 'app')
@@ -100,13 +100,13 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     ]
     const result = await daemons[2].ctl('--timeout', '90s', ...started, ...how)
     expect(result.code, `${result.stderr}${result.stdout}`).toBe(0)
-  }, 120_000)
+  })
 
   test('does not mark any member as failed while connections are relayed', async () => {
     await passed(lasting(60, 0))
     await allSeeAlive(daemons)
     for (const daemon of daemons) expect({ [daemon.name]: everFailed(daemon) }).toEqual({ [daemon.name]: [] })
-  }, 120_000)
+  })
 
   test('NATed hosts stay connected after one relay is killed', async () => {
     daemons[0].kill('SIGKILL')
@@ -117,7 +117,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind separate NATs and two pu
     const fetched = await daemons[2].ctl('--timeout', '60s', 'image', 'fetch', digest)
     expect(fetched.code, fetched.stderr).toBe(0)
     expect((await statuses(daemons[2])).get('n3')).toBe('alive')
-  }, 180_000)
+  })
 })
 
 const idOf = (daemon: Daemon): string => /"id":"(12D3Koo[^"]+)"/.exec(daemon.log())![1]!

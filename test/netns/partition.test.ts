@@ -16,7 +16,7 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
     box = await sandbox()
     hosts = hostsOn(world, world.lan(), 4)
     daemons = await fleetOn(box, hosts, FULL ? {} : { flags: ['--profile', 'local'] })
-  }, 120_000)
+  })
   afterAll(async () => {
     await box?.close()
     world?.close()
@@ -28,7 +28,7 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
     for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])
     hosts[0]!.hearAll()
     await allSeeAlive(daemons)
-  }, 120_000)
+  })
 
   test('all members are alive after a link stops flapping', async () => {
     for (let round = 0; round < lasting(4, 1); round++) {
@@ -39,7 +39,7 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
     }
     await allSeeAlive(daemons)
     for (const daemon of daemons) expect([...(await statuses(daemon)).values()]).not.toContain('failed')
-  }, 120_000)
+  })
 
   const seconds = lasting(60, 12)
   test(`two halves rejoin automatically after a partition of ${seconds} s`, async () => {
@@ -62,5 +62,5 @@ describe.skipIf(lacks(...NAMESPACES))('network faults among four hosts', () => {
       )
     for (const host of hosts) host.hearAll()
     await allSeeAlive(daemons, 90)
-  }, 240_000)
+  })
 })

@@ -20,7 +20,7 @@ import { daemonPid, downloadFromMirror, put, SET_MODE, userOf } from './debian-h
 // out of reach and a stand-in for dnf. Each test depends on the state left by the previous test.
 
 const CADDY = '/usr/bin/caddy'
-const SOON = { timeout: 30_000, interval: 250 }
+const SOON = { interval: 250 }
 
 const HIDE_DEBIAN = `mkdir /opt/debian
   mv /usr/bin/dpkg* /usr/bin/apt* /usr/bin/deb-systemd-* /usr/bin/ischroot /usr/bin/perl /usr/bin/tar /usr/sbin/adduser /opt/debian`
@@ -74,7 +74,7 @@ describe.skipIf(lacks(...BARE_FLEET_NEEDS, STATIC_BUSYBOX, CADDY, 'curl'))(
       put(other, 'usr/bin/dnf', DNF, 0o755)
       await fleet.type(INSTALL_FLEETCTL)
     }, 900_000)
-    afterAll(() => fleet?.close(), 300_000)
+    afterAll(() => fleet?.close())
 
     test('gives a host without dpkg the same files, units, user and mode as a Debian host', async () => {
       const output = await hostAdd()

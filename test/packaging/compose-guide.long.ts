@@ -92,7 +92,7 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
     hub?.close()
     rmSync(dir, { recursive: true, force: true })
     await fleet?.close()
-  }, 300_000)
+  })
 
   test('the three commands serve the page over HTTPS, from the database', async () => {
     expect(fleet.hosts[0].attempt('sh', '-c', 'command -v node podman docker fleetd').output).toBe('')

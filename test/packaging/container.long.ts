@@ -26,34 +26,30 @@ afterAll(() => {
   rmSync(dir, { recursive: true, force: true })
 })
 
-test.skipIf(isSkipped)(
-  'the Containerfile builds an image that runs the daemon as user fleetd',
-  async () => {
-    const context = join(dir, 'context')
-    mkdirSync(join(context, 'packaging'), { recursive: true })
-    cpSync(resolve(import.meta.dirname, '../../packaging/Containerfile'), join(context, 'packaging/Containerfile'))
-    await makeDeb({ version: '0.9.0', architecture: ownArchitecture(), out: join(context, 'packages') })
-    podman('import', '--quiet', installed(), 'localhost/debian')
-    const deb = `packages/fleetd_0.9.0_${ownArchitecture()}.deb`
-    const build = [...BUILD, '--build-arg', 'BASE=localhost/debian']
-    build.push('--build-arg', `DEB=${deb}`)
-    podman(...build, '-f', join(context, 'packaging/Containerfile'), '-t', 'localhost/fleetd', context)
+test.skipIf(isSkipped)('the Containerfile builds an image that runs the daemon as user fleetd', async () => {
+  const context = join(dir, 'context')
+  mkdirSync(join(context, 'packaging'), { recursive: true })
+  cpSync(resolve(import.meta.dirname, '../../packaging/Containerfile'), join(context, 'packaging/Containerfile'))
+  await makeDeb({ version: '0.9.0', architecture: ownArchitecture(), out: join(context, 'packages') })
+  podman('import', '--quiet', installed(), 'localhost/debian')
+  const deb = `packages/fleetd_0.9.0_${ownArchitecture()}.deb`
+  const build = [...BUILD, '--build-arg', 'BASE=localhost/debian']
+  build.push('--build-arg', `DEB=${deb}`)
+  podman(...build, '-f', join(context, 'packaging/Containerfile'), '-t', 'localhost/fleetd', context)
 
-    const [image] = JSON.parse(podman('inspect', 'localhost/fleetd')) as { Config: Record<string, unknown> }[]
-    expect(image!.Config).toMatchObject({ User: 'fleetd', StopSignal: 'SIGTERM', Volumes: { '/var/lib/fleetd': {} } })
-    const flags = '--init --operator-key /tmp/operator.key --name boxed --web off --no-mdns --listen 127.0.0.1:0'
-    const file = join(dir, 'Containerfile')
-    writeFileSync(
-      file,
-      [
-        'FROM localhost/fleetd',
-        `RUN ${(image!.Config.Entrypoint as string[]).join(' ')} ${flags} & \\`,
-        '  timeout 60 sh -c "until fleetctl members; do sleep 0.2; done"; id -un; kill $!; wait $!',
-      ].join('\n'),
-    )
-    const said = podman(...BUILD, '-f', file, dir)
-    expect(said).toMatch(/^boxed +alive/m)
-    expect(said).toMatch(/^fleetd$/m)
-  },
-  300_000,
-)
+  const [image] = JSON.parse(podman('inspect', 'localhost/fleetd')) as { Config: Record<string, unknown> }[]
+  expect(image!.Config).toMatchObject({ User: 'fleetd', StopSignal: 'SIGTERM', Volumes: { '/var/lib/fleetd': {} } })
+  const flags = '--init --operator-key /tmp/operator.key --name boxed --web off --no-mdns --listen 127.0.0.1:0'
+  const file = join(dir, 'Containerfile')
+  writeFileSync(
+    file,
+    [
+      'FROM localhost/fleetd',
+      `RUN ${(image!.Config.Entrypoint as string[]).join(' ')} ${flags} & \\`,
+      '  timeout 60 sh -c "until fleetctl members; do sleep 0.2; done"; id -un; kill $!; wait $!',
+    ].join('\n'),
+  )
+  const said = podman(...BUILD, '-f', file, dir)
+  expect(said).toMatch(/^boxed +alive/m)
+  expect(said).toMatch(/^fleetd$/m)
+})

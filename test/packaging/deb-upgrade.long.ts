@@ -27,7 +27,7 @@ const DROP_IN = '[Service]\nReadWritePaths=/srv\nCapabilityBoundingSet=CAP_NET_R
 const SANDBOX =
   /^(User|Group|UMask|NoNewPrivileges|\w*Capabilit\w+|Protect\w+|Private\w+|Restrict\w+|SystemCall\w+|Read\w+Paths|LockPersonality|StateDirectory\w*|Environment)=/
 
-describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('Debian package upgrade from 0.1', () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   let oldDeb: string

@@ -36,7 +36,7 @@ http {
 }
 `
 
-describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian package', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian package', () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   let deb: string

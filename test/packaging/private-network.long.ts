@@ -28,7 +28,7 @@ import {
 const [ALPHA, BETA] = ['192.0.2.11', '192.0.2.12']
 const TOOLS = ['nftables', 'conntrack', 'iproute2', 'wireguard-tools', 'wireguard-go']
 const CADDY = '/usr/bin/caddy'
-const SOON = { timeout: 30_000, interval: 250 }
+const SOON = { interval: 250 }
 const NEEDS = [...DEBIAN_NEEDS, STATIC_BUSYBOX, CADDY, 'curl']
 const OUR_RULE = '-m mark --mark 0x1000000/0x1000000 -j ACCEPT'
 const OURS = /fleetd|proto 194|0x1000000|\b10\.(4[89]|5\d|6[0-3])\.\d+\.\d+/
@@ -140,7 +140,7 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
     await alpha?.close()
     await beta?.close()
     rmSync(out, { recursive: true, force: true })
-  }, 120_000)
+  })
 
   test('apt installs no kernel with the package, and needs no mirror for it', () => {
     const { output } = beta.attempt('apt-get', '--simulate', 'install', '/root/new.deb')

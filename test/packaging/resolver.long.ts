@@ -88,7 +88,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS, ...NAMESPACES, 'dnsmasq', 'dig', STATIC_B
       world?.close()
       await debian?.close()
       rmSync(out, { recursive: true, force: true })
-    }, 120_000)
+    })
 
     test('programs resolve .fleet names without further setup', async () => {
       await debian.shell(`laptop/usr/bin/fleetctl host add root@${HOST} --group prod --package new.deb --no-engine

@@ -17,7 +17,7 @@ let document: {
 }
 beforeAll(() => {
   document = JSON.parse(sbom(buildInputs()))
-}, 60_000)
+})
 
 const named = (name: string): Component[] => document.components.filter(component => component.name === name)
 

@@ -20,7 +20,7 @@ test('fleetd and fleetctl from the tarball print their version and deploy an app
   const bin = join(dir, 'fleetd/bin')
   for (const program of ['fleetd', 'fleetctl']) expect(run(join(bin, program), '--version')).toBe(`${version}\n`)
   expect(await deployHello(bin)).toEqual({ answer: 'Hello from alone\n', executable: join(dir, 'fleetd/node') })
-}, 300_000)
+})
 
 test("builds a reproducible Debian package that matches the bundled Node's architecture", async () => {
   const node = fakeArmNode(dir, '26.12.0')
@@ -34,7 +34,7 @@ test("builds a reproducible Debian package that matches the bundled Node's archi
   expect(depends).not.toContain('nodejs')
   run('dpkg-deb', '--extract', one, join(dir, 'root'))
   expect(readFileSync(join(dir, 'root/usr/share/doc/fleetd/copyright'), 'utf8')).toContain('the licence of this test')
-}, 300_000)
+})
 
 test('a cross-architecture Debian package without a bundled Node depends on nodejs', async () => {
   const architecture = ownArchitecture() === 'arm64' ? 'armhf' : 'arm64'
@@ -42,4 +42,4 @@ test('a cross-architecture Debian package without a bundled Node depends on node
   expect(run('dpkg-deb', '--field', deb, 'Architecture')).toBe(`${architecture}\n`)
   expect(run('dpkg-deb', '--field', deb, 'Depends')).toContain('nodejs (>= 26), libc6 (>= ')
   expect(run('dpkg-deb', '--contents', deb)).not.toMatch(/fleetd\/node$/m)
-}, 300_000)
+})

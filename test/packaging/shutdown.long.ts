@@ -72,13 +72,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a Debian host', () => {
     for (const verb of ['restart', 'stop', 'start']) debian.run('systemctl', verb, 'fleetd')
     installDeb(debian, deb!)
     expect(journal()).toEqual(['start'])
-  }, 120_000)
+  })
 
   test('a reboot drains and stops the app before the network goes down, and starts the app after boot', async () => {
     await debian.reboot()
     await eventually('the service to return', () => weight() === 5)
     expect(journal()).toEqual(['start', 'drain', 'stop', 'network-down', 'start', 'undrain'])
-  }, 180_000)
+  })
 })
 
 /** A container's command. fleetd stops it with its `stopSignal`, so a SIGTERM can only come from systemd. */

@@ -34,7 +34,7 @@ beforeAll(async () => {
   await origin.exited()
   site = await box.start({ name: 'site', join: [token] })
   neighbour = await box.start({ name: 'neighbour', join: [token, `127.0.0.1:${site.port}`] })
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 test('a host imports a bundle without contacting the exporting host, and serves the image to peers', async () => {
@@ -53,7 +53,7 @@ test('a host imports a bundle without contacting the exporting host, and serves 
   const imported = await neighbour.json<Imported>('image', 'import', bundle('delta'))
   expect(imported.newChunks).toBeLessThan(imported.chunks / 4)
   expect((await neighbour.ctl('image', 'verify', 'disk:v2')).code).toBe(0)
-}, 60_000)
+})
 
 /** Waits until no corrupt chunk is left on disk, which requires rewriting each pack that contains one. */
 const whole = (daemon: Daemon): Promise<unknown> =>

@@ -30,7 +30,7 @@ beforeAll(async () => {
   token = (await first.json<{ token: string }>('invite', '--ttl', '24h')).token
   shift(2 * HOUR)
   ahead = await box.start({ name: 'ahead', join: [token], within: clock.within, layers })
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 async function run(daemon: Daemon, ...args: string[]): Promise<string> {
@@ -94,7 +94,7 @@ test('a daemon started with its clock two hours fast loses no event, and recover
   expect((await fire('meanwhile')).at).toBeGreaterThan(Date.now() + HOUR)
   shift(0)
   await expectRecovery('v1')
-}, 180_000)
+})
 
 test('a daemon recovers if its skewed clock is corrected while it is stopped', async () => {
   shift(2 * HOUR)
@@ -104,9 +104,9 @@ test('a daemon recovers if its skewed clock is corrected while it is stopped', a
   shift(0)
   ahead = await ahead.restart()
   await expectRecovery('v2')
-}, 180_000)
+})
 
 test('doctor reports a clock that was wrongly set back', async () => {
   shift(-2 * HOUR)
   await expect.poll(() => clockFindings(ahead), { timeout: 20_000, interval: 2_000 }).toMatch(/plans expire .* early/)
-}, 60_000)
+})

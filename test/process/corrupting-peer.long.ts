@@ -24,7 +24,7 @@ beforeAll(async () => {
   box = await sandbox()
   const daemons = await box.fleet(5, index => (index === 1 ? { name: 'corrupter', program } : {}))
   ;[seed, corrupter, ...receivers] = daemons as [Daemon, Daemon, ...Daemon[]]
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 test('all receivers ban a peer that sends corrupt chunks, and store none of those chunks', async () => {
@@ -66,4 +66,4 @@ test('all receivers ban a peer that sends corrupt chunks, and store none of thos
     expect(peers.filter(peer => peer.banned === true).map(peer => peer.name)).toEqual(['corrupter'])
   }
   expect(readFileSync(file).equals(content)).toBe(true)
-}, 180_000)
+})

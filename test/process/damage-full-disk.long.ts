@@ -8,7 +8,6 @@ import { eventually } from '../support/wait.ts'
 import { deployOf, POLL, running } from './apps/support.ts'
 import { expectExit, webFleet, writeFiles } from './deploy/fleet.ts'
 
-const SLOW = { timeout: 180_000 }
 const DISK_MIB = 32
 
 describe.skipIf(lacks(...MOUNTS))("the only voter's disk", () => {
@@ -32,13 +31,13 @@ describe.skipIf(lacks(...MOUNTS))("the only voter's disk", () => {
     voter = hosts[0]
     peer = hosts[1]!
     await run(voter, ...deployOf(box, 'shop', 'v1'))
-  }, 120_000)
+  })
   afterAll(async () => {
     execFileSync('umount', ['--lazy', disk])
     await box.close()
   })
 
-  test('fills up for a while, and afterwards every store works without a restart', SLOW, async () => {
+  test('fills up for a while, and afterwards every store works without a restart', async () => {
     const filler = join(disk, 'filler')
     const image = writeFiles(join(box.dir, 'image'), { file: 'content' })
     const value = join(writeFiles(box.dir, { value: 'hunter2' }), 'value')

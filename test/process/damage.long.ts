@@ -10,7 +10,6 @@ import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { bodyAt, deploy, expectExit, httpCheck, untilAlive, webFleet, writeFiles } from './deploy/fleet.ts'
 
-const SLOW = { timeout: 180_000 }
 const WAYS = Object.entries(DAMAGES)
 const SERVER = `require('node:http').createServer(({ url }, response) =>
   response.end(url === '/pid' ? String(process.pid) : process.env.TOKEN)).listen(process.env.PORT, process.env.FLEET_ADDRESS)`
@@ -127,7 +126,7 @@ describe("damage to a voter's data directory", () => {
     await run(peer, 'node', 'consent', 'n1', '--ttl', '1h', '--reason', 'test')
     await run(peer, 'node', 'replace', 'n1', '--reason', 'to leave evidence')
     await run(peer, 'node', 'drain', 'n1', '--reason', 'maintenance')
-  }, 180_000)
+  })
   afterAll(() => box.close())
 
   async function retired(): Promise<string> {
@@ -160,7 +159,7 @@ describe("damage to a voter's data directory", () => {
   }
   const votesAgain = () => until('the vote', () => victim.log().includes('restored the ledger state of group web'))
 
-  test('the data directory contains every known kind of file and no others', SLOW, async () => {
+  test('the data directory contains every known kind of file and no others', async () => {
     await stop(victim)
     const files = filesOf(victim)
     victim = await victim.restart()
@@ -170,7 +169,7 @@ describe("damage to a voter's data directory", () => {
     expect(expected.split(' ').filter(start => !files.some(file => file.startsWith(start)))).toEqual([])
   })
 
-  test.each(WAYS)('restores local state when every recoverable file is %s', SLOW, async (_, how) => {
+  test.each(WAYS)('restores local state when every recoverable file is %s', async (_, how) => {
     const pid = await bodyAt(1, port, '/pid')
     const pins = readFileSync(join(victim.dir, 'state/pins'))
     let spared: string[] = []
@@ -189,7 +188,7 @@ describe("damage to a voter's data directory", () => {
     expect(await doctor(victim)).toMatch(/restored\s+from\s+its\s+spare/)
   })
 
-  test.each(WAYS)('starts when both the state files and their backup copies are %s', SLOW, async (_, how) => {
+  test.each(WAYS)('starts when both the state files and their backup copies are %s', async (_, how) => {
     // Keep `accepts-releases`. Without it, fleetd assumes a data directory from 0.1 and refuses releases.
     await survives(() =>
       damage(
@@ -213,7 +212,7 @@ describe("damage to a voter's data directory", () => {
     await run(peer, 'node', 'drain', 'n1', '--reason', 'maintenance')
   })
 
-  test('reinstalls an image whose unpacked files are damaged', SLOW, async () => {
+  test('reinstalls an image whose unpacked files are damaged', async () => {
     const slot = (): string =>
       join(
         victim.dir,
@@ -236,7 +235,7 @@ describe("damage to a voter's data directory", () => {
     await serves()
   })
 
-  test('exits with advice if the node key or fleet state is damaged, and leaves the app running', SLOW, async () => {
+  test('exits with advice if the node key or fleet state is damaged, and leaves the app running', async () => {
     const { id } = await infoOf(victim)
     await stop(victim)
     const key = readFileSync(join(victim.dir, 'node.key'))
@@ -267,7 +266,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=16m,mode=700', 'tmpfs', disk])
     ;[victim] = await webFleet(box, 1)
     await deployShop(victim)
-  }, 120_000)
+  })
   afterAll(async () => {
     execFileSync('umount', ['--lazy', disk])
     await box.close()
@@ -281,7 +280,6 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     ['read-only', remount('ro'), remount('rw')],
   ])(
     'starts the app on a %s disk, and manages it without a restart once the disk is writable',
-    SLOW,
     async (state, harm, repair) => {
       await run(victim, 'shutdown')
       await victim.exited()
@@ -298,7 +296,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     },
   )
 
-  test('still responds to fleetctl while another client leaks connections', SLOW, async () => {
+  test('still responds to fleetctl while another client leaks connections', async () => {
     const leaked: Socket[] = []
     for (let count = 0; count < 300; count++)
       await new Promise(done => leaked.push(connect(victim.socket, () => done(0)).on('error', done)))
@@ -306,7 +304,7 @@ describe.skipIf(lacks('root', 'mount', 'prlimit'))('resource exhaustion', () => 
     for (const socket of leaked) socket.destroy()
   })
 
-  test('the daemon and its app survive file descriptor exhaustion', SLOW, async () => {
+  test('the daemon and its app survive file descriptor exhaustion', async () => {
     victim = await victim.restart()
     const pid = await bodyAt(0, port, '/pid')
     const limit = (soft: number) => execFileSync('prlimit', [`--pid=${victim.process.pid}`, `--nofile=${soft}:`])

@@ -106,7 +106,7 @@ test("publishes a peer's service and health through the API, Prometheus discover
   await eventually('the shop to be seen failing', async () => (await shop())?.health === 'failing', patience)
   expect((await shop())!.available).toBe(false)
   await expect(resolver.resolve4('shop.service.fleet')).rejects.toMatchObject({ code: 'ENODATA' })
-}, 120_000)
+})
 
 test('a host reports the results of its host checks to peers, and runs repairs even when isolated', async () => {
   const told = async (on: Daemon): Promise<HostPromiseView | undefined> => {
@@ -139,4 +139,4 @@ test('a host reports the results of its host checks to peers, and runs repairs e
   const { causes } = await first.json<Why>('why', first.name)
   const cause = causes.find(({ steps }) => steps.some(({ subject }) => subject === 'mount'))
   expect(cause?.steps.map(({ kind }) => kind)).toEqual(['repair', 'repair', 'promise'])
-}, 120_000)
+})

@@ -62,7 +62,7 @@ test('warns that apps of a non-root daemon can access its key and API socket', a
   expect(await findingOf(plain, 'isolation')).toMatch(
     /\(shop\) run as the same user as fleetd, .*plain\/node\.key, use its API socket/,
   )
-}, 60_000)
+})
 
 test('doctor reports a host that runs with --no-releases, and layer settings that are not yet applied', async () => {
   const layers = (seconds: string) => ({ own: { driver: 'process', command: ['sleep', seconds], stopTimeout: '1s' } })
@@ -82,4 +82,4 @@ test('doctor reports a host that runs with --no-releases, and layer settings tha
   expect(await first.ctl(...rollout)).toMatchObject({ code: 0 })
   await closed.restart({ layers: layers('7200') })
   expect(await findingOf(first, 'settings')).toMatch(/layer own have changed in the configuration of closed/)
-}, 90_000)
+})

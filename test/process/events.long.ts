@@ -9,7 +9,7 @@ let daemons: Daemon[]
 beforeAll(async () => {
   box = await sandbox()
   daemons = await box.fleet(5)
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 const eventsOf = async (daemon: Daemon, ...args: string[]): Promise<EventView[]> => {
@@ -46,7 +46,7 @@ test('delivers every event to every member exactly once, in per-sender order', a
     for (const author of new Set(events.map(event => event.author)))
       expect(events.filter(event => event.author === author).map(({ seq }) => seq)).toEqual([1, 2, 3, 4])
   }
-}, 60_000)
+})
 
 test('a killed daemon keeps its events and catches up on missed ones without duplicates', async () => {
   const victim = daemons[2]!
@@ -64,7 +64,7 @@ test('a killed daemon keeps its events and catches up on missed ones without dup
   await allHave(26)
   const [last] = (await eventsOf(daemons[0]!)).slice(-1)
   expect(last).toMatchObject({ name: 'back', seq: 5, authorName: victim.name })
-}, 60_000)
+})
 
 test('a late joiner replays earlier events without duplicates', async () => {
   const { token } = await daemons[0]!.json<{ token: string }>('invite')
@@ -73,4 +73,4 @@ test('a late joiner replays earlier events without duplicates', async () => {
   await fire(daemons[5]!, 'hello', 'x'.repeat(64 * 1024))
   await allHave(27)
   for (const daemon of daemons) expect(new Set(identities(await eventsOf(daemon))).size).toBe(27)
-}, 60_000)
+})

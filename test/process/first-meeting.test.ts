@@ -20,4 +20,4 @@ test('a host that restarts before reaching any peer still joins the peers listed
   } finally {
     await box.close()
   }
-}, 120_000)
+})

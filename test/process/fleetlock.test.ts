@@ -31,7 +31,7 @@ beforeAll(async () => {
     writeFileSync(join(dir, 'version'), version)
     await hosts[0]!.json('image', 'build', dir, '--name', 'shop', '--version', version)
   }
-}, 90_000)
+})
 afterAll(() => box?.close())
 
 interface Answer {
@@ -87,7 +87,7 @@ test('grants one reboot lock at a time by default, and holds it until the client
   // Retry, because n1's request for the reboot lock is refused until n1 learns that n0 is up again.
   await eventually('the second to be let', async () => (await ask(1, 'pre-reboot')).status === 200)
   expect(await ask(1, 'steady-state')).toEqual({ status: 200 })
-}, 60_000)
+})
 
 test('a drained host counts against the reboot budget and cannot take a reboot lock', async () => {
   expect((await hosts[0]!.ctl('node', 'drain', 'n1', '--reason', 'new disk', '--timeout', '60s')).code).toBe(0)
@@ -96,7 +96,7 @@ test('a drained host counts against the reboot budget and cannot take a reboot l
   expect(await ask(1, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringMatching(/\(drain\)/) })
   expect((await hosts[0]!.ctl('node', 'undrain', 'n1', '--timeout', '60s')).code).toBe(0)
   expect(await held()).toEqual([])
-}, 60_000)
+})
 
 test('a reboot lock blocks a rollout, and an active rollout blocks new reboot locks', async () => {
   expect((await start('v1', '--strategy', 'at-once')).code).toBe(0)
@@ -130,7 +130,7 @@ test('a reboot lock blocks a rollout, and an active rollout blocks new reboot lo
     { seconds: 60 },
   )
   expect(watched.list()).toHaveLength(3)
-}, 90_000)
+})
 
 test('an unhealthy host blocks the reboots of other hosts, but may reboot itself', async () => {
   writeFileSync(sick(1), '')
@@ -144,7 +144,7 @@ test('an unhealthy host blocks the reboots of other hosts, but may reboot itself
   await eventually('it to be well', async () => (await ask(1, 'steady-state')).status === 200)
   await eventually('the other to be let', async () => (await ask(0, 'pre-reboot')).status === 200)
   expect(await ask(0, 'steady-state')).toEqual({ status: 200 })
-}, 60_000)
+})
 
 test('rejects invalid FleetLock requests with a reason and takes no lock', async () => {
   expect(await ask(2, 'pre-reboot', 'x', { headers: {} })).toMatchObject({ status: 400, kind: 'bad_input' })
@@ -159,4 +159,4 @@ test('rejects invalid FleetLock requests with a reason and takes no lock', async
   const headers = { 'fleet-lock-protocol': 'true', origin: 'http://evil.example' }
   expect(await ask(2, 'pre-reboot', 'x', { headers })).toMatchObject({ status: 403, kind: 'unauthorized' })
   expect(await held()).toEqual([])
-}, 30_000)
+})

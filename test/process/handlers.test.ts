@@ -19,7 +19,7 @@ beforeAll(async () => {
   const daemons = await box.fleet(2, index => (index === 1 ? { flags: handlers } : {}))
   ;[asker, worker] = daemons as [Daemon, Daemon]
   await bothAlive()
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 async function bothAlive(): Promise<void> {
@@ -42,14 +42,14 @@ test("another host's handler gets each user event and its payload once, even if 
   worker = await worker.restart()
   await eventually('the second to be handled', () => lines().length === 2, { seen: lines })
   expect(lines()).toEqual(['deploy 1 v1', 'deploy 3 v2'])
-}, 60_000)
+})
 
 test("returns a query handler's output as the host's response", async () => {
   await bothAlive()
   const { stdout, code } = await asker.ctl('query', 'load', '--timeout', '5s')
   expect(code).toBe(0)
   expect(stdout).toContain('0.5 on n1')
-}, 60_000)
+})
 
 test('fleetd agent -replay runs a handler for an event from before the host joined', async () => {
   expect((await asker.ctl('event', 'early', 'v0')).code).toBe(0)
@@ -58,4 +58,4 @@ test('fleetd agent -replay runs a handler for an event from before the host join
   const serfFlags = ['-replay', '-rpc-addr=127.0.0.1:0', `-event-handler=user:early=cat >> ${replayed}`]
   await box.start({ name: 'late', join: [token], serfFlags })
   await eventually('the handler to run', () => existsSync(replayed) && readFileSync(replayed, 'utf8') === 'v0\n')
-}, 60_000)
+})

@@ -26,7 +26,7 @@ beforeAll(async () => {
     flags: index === 0 ? ['--quota', '32MiB'] : ['--oci', registry],
   }))) as [Daemon, Daemon]
   context = createContext({ api: `unix:${first.socket}`, format: 'json', color: false }, process, signal)
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const build = (path: string, version: string): string[] => ['image', 'build', path, '--name', 'a', '--version', version]
@@ -147,4 +147,4 @@ test('an image that was pushed to another member rolls out once it is signed', a
   expect(await first.ctl(...start)).toMatchObject({ code: 0 })
   const [unpacked] = sh(first.dir, `find . -name ${sha256(layer)}`).split('\n')
   expect(readFileSync(join(first.dir, unpacked!)).equals(layer)).toBe(true)
-}, 60_000)
+})

@@ -16,7 +16,7 @@ beforeAll(async () => {
   writeFileSync(file('huge'), '')
   truncateSync(file('huge'), 3 * 2 ** 30)
   chmodSync(file('huge'), 0o600)
-}, 240_000)
+})
 afterAll(() => box.close())
 
 describe('input that exceeds a limit', () => {
@@ -132,9 +132,7 @@ describe('ignored or adjusted input', () => {
     expect(result.stderr).toContain('deploy.yaml:4: ! is a YAML tag')
   })
 
-  test('rollback --sign only saves a signed request, and warns that --deadline is ignored', {
-    timeout: 120_000,
-  }, async () => {
+  test('rollback --sign only saves a signed request, and warns that --deadline is ignored', async () => {
     const app = (seconds: string) => ({ name: 'shop', run: { command: ['sleep', seconds] } })
     expectExit(await deploy(daemon, file('shop'), app('600')), 0)
     const slow = { ...app('601'), rollout: { minHealthy: '10m' } }

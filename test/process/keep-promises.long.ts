@@ -39,7 +39,7 @@ beforeAll(async () => {
   ;[host, other] = (await box.fleet(2, index =>
     index === 0 ? { group: 'web', layers, flags: ['--config', config] } : { group: 'others' },
   )) as [Daemon, Daemon]
-}, 60_000)
+})
 afterAll(() => box.close())
 
 /** Returns the named host promise of `host`, as reported by the daemon `on`. */
@@ -83,7 +83,7 @@ test("a host reinstalls its image if a promise's repair fails, and peers see the
     expect.stringMatching(/^repair attempt 1 of 1 for promise orders started \(check exec: .*\): echo no use; exit 1$/),
     'repair attempt 1 of 1 for promise orders finished: exit 1: no use',
   ])
-}, 120_000)
+})
 
 test('suspends host checks and their repair commands while the host is drained', async () => {
   expect(await host.ctl('node', 'drain', host.name, '--reason', 'new memory')).toMatchObject({ code: 0 })
@@ -94,7 +94,7 @@ test('suspends host checks and their repair commands while the host is drained',
   await reaches(host, 'mount', 'kept')
   const repairs = (await entries('repair')).slice(before)
   expect(repairs.map(({ detail }) => detail.state)).toEqual(['begun', 'ok'])
-}, 60_000)
+})
 
 test('fleetctl report sets the state of a TTL check, and the state persists after the daemon is killed', async () => {
   expect((await promise(host, 'backup'))?.state).toBe('unknown')
@@ -110,4 +110,4 @@ test('fleetctl report sets the state of a TTL check, and the state persists afte
   await host.exited()
   host = await host.restart()
   expect(await reaches(host, 'backup', 'broken')).toMatchObject({ reason: 'the disk is full' })
-}, 60_000)
+})

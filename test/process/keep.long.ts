@@ -94,7 +94,7 @@ describe('the audit log', () => {
     expect(told.some(text => /^activated: replaced shop:v1 with shop:v2$/.test(text))).toBe(true)
     const { stdout } = await daemons[0]!.ctl('why', 'n3')
     expect(stdout).toMatch(/n3, layer app\n.*\n(.*\n)*.*because plan 2 .*new prices \(by [0-9a-f]{12}\)/)
-  }, 120_000)
+  })
 
   test('records why forged, expired, wrong-group and outdated plans were rejected', async () => {
     const draft = await daemons[0]!.json<{ fleet: FleetId }>('policy', 'show')
@@ -145,7 +145,7 @@ describe('the audit log', () => {
     expect((await shop.status()).generation).toBe(image.generation)
     shop.forget()
     expect(shop.disruptions()).toEqual([])
-  }, 180_000)
+  })
 
   test('verifies every audit log against signed checkpoints held by peers, and detects an edited export', async () => {
     await eventually('every log to be known to others', async () => {
@@ -158,7 +158,7 @@ describe('the audit log', () => {
     writeFileSync(file, readFileSync(file, 'utf8').replace('new prices', 'old prices'))
     expect((await daemons[0]!.ctl('audit', 'verify', '--file', file)).stderr).toBe('')
     expect((await daemons[0]!.ctl('audit', 'verify', '--file', file)).code).toBe(1)
-  }, 60_000)
+  })
 
   test('audit verify reports which node and which log entry has a corrupt byte', async () => {
     const [, n1] = daemons as [Daemon, Daemon]
@@ -175,7 +175,7 @@ describe('the audit log', () => {
     content[at]! ^= 4
     writeFileSync(newest(n1), content)
     expect((await verify('n1')).code).toBe(0)
-  }, 60_000)
+  })
 
   test('recovers from a half-written entry after kill -9 and records the damage', async () => {
     const n2 = daemons[2]!
@@ -186,7 +186,7 @@ describe('the audit log', () => {
     const { entries } = await audit(daemons[2])
     expect(entries.slice(-2).map(({ kind }) => kind)).toContain('log-torn')
     expect((await verify('n2')).logs[0]).toMatchObject({ name: 'n2', problems: [] })
-  }, 60_000)
+  })
 
   test('detects a truncated audit log by comparing it with the checkpoints stored on peers', async () => {
     const n3 = daemons[3]!
@@ -209,7 +209,7 @@ describe('the audit log', () => {
       const { entries } = await audit(daemons[1]!, '--kind', 'log-conflict')
       return entries.some(({ text }) => /conflicts with what it signed earlier/.test(text))
     })
-  }, 90_000)
+  })
 })
 
 const slotOf = (daemon: Daemon): string => {
@@ -248,7 +248,7 @@ describe('drift, taints and hotfixes', () => {
     expect((await marks(n1)).slice(-2)).toEqual(['drift drift on', 'drift drift over'])
     await eventually('it to have given its permit back', () => shop.disruptions().length === 1)
     expect(shop.disruptions().map(({ name }) => name)).toEqual(['n1'])
-  }, 90_000)
+  })
 
   test("fleetctl taint makes a node reinstall its image, and requires an operator's key", async () => {
     const n2 = daemons[2]!
@@ -272,7 +272,7 @@ describe('drift, taints and hotfixes', () => {
     })
     const { causes } = await daemons[0]!.json<Why>('why', 'n2')
     expect(causes.map(({ layer }) => layer)).toEqual(['app'])
-  }, 90_000)
+  })
 
   test('allows hotfix edits until the TTL expires, then reinstalls the image', async () => {
     const n3 = daemons[3]!
@@ -296,7 +296,7 @@ describe('drift, taints and hotfixes', () => {
     )
     expect(readFileSync(join(slotOf(n3), 'version'), 'utf8')).not.toBe('by hand')
     expect((await fix('list')).stdout).toMatch(/no node has a hotfix/)
-  }, 90_000)
+  })
 
   test('reinstalls the image when an operator clears a hotfix', async () => {
     const n3 = daemons[3]!
@@ -312,7 +312,7 @@ describe('drift, taints and hotfixes', () => {
     )
     expect(readFileSync(join(slotOf(n3), 'version'), 'utf8')).not.toBe('by hand')
     expect((await fix('list')).stdout).toMatch(/no node has a hotfix/)
-  }, 90_000)
+  })
 
   test('a rollout updates a hotfixed node first, and reinstalls it even if the image is unchanged', async () => {
     const { image } = await shop.status()
@@ -333,7 +333,7 @@ describe('drift, taints and hotfixes', () => {
       daemons.map(async daemon => Number((await audit(daemon, '--kind', 'permit-taken')).entries.at(-1)!.detail.token)),
     )
     expect(tokens.indexOf(Math.min(...tokens))).toBe(1)
-  }, 120_000)
+  })
 
   test('copies diagnostic evidence to two peers after drift or a failed update', async () => {
     const list = await eventually('every bundle to have its copies', async () => {
@@ -369,7 +369,7 @@ describe('drift, taints and hotfixes', () => {
       return found.code === 0 && /not healthy within 2 s/.test(found.stdout)
     })
     daemons[2] = await daemons[2]!.restart()
-  }, 120_000)
+  })
 
   test('fleetctl divergence reports a node that does not run the image deployed to its group', async () => {
     await eventually('all to run what they should', async () => (await daemons[0]!.ctl('divergence')).code === 0)
@@ -388,7 +388,7 @@ describe('drift, taints and hotfixes', () => {
       stdout: expect.stringMatching(/n3 runs shop:v\d, out of date for .*: the host is down/),
     })
     daemons[3] = await daemons[3]!.restart()
-  }, 120_000)
+  })
 
   test('reinstalls an image once its installation is older than maxAge', async () => {
     const slot = slotOf(daemons[1]!)
@@ -398,7 +398,7 @@ describe('drift, taints and hotfixes', () => {
     await eventually('it to tell so', async () =>
       (await marks(daemons[1]!)).join().includes('taint age on,taint age over'),
     )
-  }, 90_000)
+  })
 })
 
 async function operatorKey(): Promise<KeyPair> {

@@ -21,7 +21,7 @@ test('SIGTERM does not interrupt a graceful leave, and fleetctl leave succeeds',
   } finally {
     await box.close()
   }
-}, 120_000)
+})
 
 test('leaves gracefully when both the terminal and npm deliver the same Ctrl-C', async () => {
   const box = await sandbox()
@@ -37,4 +37,4 @@ test('leaves gracefully when both the terminal and npm deliver the same Ctrl-C',
   } finally {
     await box.close()
   }
-}, 120_000)
+})

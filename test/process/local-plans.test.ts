@@ -7,7 +7,7 @@ import { type Voyage, voyage } from './voyage.ts'
 let at: Voyage
 beforeAll(async () => {
   at = await voyage()
-}, 120_000)
+})
 afterAll(() => at?.box.close())
 
 test('an offline device applies a plan from a bundle, and the group converges when it reconnects', async () => {
@@ -27,4 +27,4 @@ test('an offline device applies a plan from a bundle, and the group converges wh
     async () => isDeepStrictEqual(await at.status(at.ship), await at.status(at.shore)),
     { seconds: 60 },
   )
-}, 180_000)
+})

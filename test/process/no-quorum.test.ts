@@ -34,4 +34,4 @@ test('fleetctl reports a lost quorum with exit code 7 instead of timing out', as
       code: 7,
       stderr: expect.stringMatching(/voters|quorum/),
     })
-}, 90_000)
+})

@@ -38,7 +38,7 @@ beforeAll(async () => {
   registries = await Promise.all([0, 1, 2].map(async () => `127.0.0.1:${await freePort()}`))
   daemons = await box.fleet(3, index => ({ flags: ['--oci', registries[index]!] }))
   indexDigest = await writeLayout(join(box.dir, 'layout'))
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 describe.skipIf(lacks('skopeo'))('skopeo', () => {
@@ -65,7 +65,7 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
     }
     const tags = JSON.parse(await succeeds('skopeo', 'list-tags', '--tls-verify=false', at(1)))
     expect(tags.Tags).toEqual(['v1'])
-  }, 120_000)
+  })
 
   test('reports "manifest unknown" for a missing tag', async () => {
     const { code, stderr } = await run('skopeo', 'inspect', '--tls-verify=false', `${at(1)}:v9`)

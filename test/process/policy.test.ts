@@ -20,7 +20,7 @@ beforeAll(async () => {
   daemons = await box.fleet(3, () => ({ group: 'web' }))
   second = join(box.dir, 'second.key')
   await daemons[0]!.json('--key', second, 'key', 'new')
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 test('a two-operator policy reaches every host, including an offline one, and survives restarts', async () => {
@@ -52,7 +52,7 @@ test('a two-operator policy reaches every host, including an offline one, and su
   await eventually('all to have it', async () => (await versions()).every(version => version === 3))
   daemons[1] = await other.restart()
   expect(await versions()).toEqual([3, 3, 3])
-}, 90_000)
+})
 
 test('one operator cannot change a two-operator policy alone, and policy changes are audited', async () => {
   const [first] = daemons as [Daemon]
@@ -65,4 +65,4 @@ test('one operator cannot change a two-operator policy alone, and policy changes
   const { stdout } = await first.ctl('audit', 'list')
   for (const version of [2, 3]) expect(stdout).toContain(`policy ${version} is in force`)
   expect(await versions()).toEqual([3, 3, 3])
-}, 60_000)
+})

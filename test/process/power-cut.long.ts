@@ -49,4 +49,4 @@ test('a fleet whose invites have expired forms again after a power cut', async (
     { seen: () => counts },
   )
   expect(counts).toEqual([5, 5, 5, 5, 5])
-}, 120_000)
+})

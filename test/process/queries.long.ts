@@ -30,7 +30,7 @@ beforeAll(async () => {
       'it to see five alive',
       async () => (await statuses(daemon)).join() === 'alive,alive,alive,alive,alive',
     )
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const statuses = async (daemon: Daemon): Promise<string[]> => {
@@ -67,7 +67,7 @@ test('a query returns acks and responses from the members that match its filters
 
   const quiet = await ask(daemons[3]!, 'nobody-knows', '--node', 'n4', '--no-ack', '--timeout', '1s')
   expect(quiet).toEqual([{ type: 'totals', acks: 0, responses: 0 }])
-}, 60_000)
+})
 
 test('a query and its response can carry a 64 KiB payload, and a larger query is rejected', async () => {
   const payload = 'x'.repeat(64 * 1024)
@@ -75,7 +75,7 @@ test('a query and its response can carry a 64 KiB payload, and a larger query is
   expect(lines.find(line => line.type === 'response')).toMatchObject({ name: 'n3', payload })
   const tooLarge = await daemons[0]!.ctl('query', 'echo', `${payload}x`)
   expect(tooLarge.code).not.toBe(0)
-}, 60_000)
+})
 
 test('rejects a tag pattern that cannot be evaluated in linear time, and gives the reason', async () => {
   const { code, stderr } = await daemons[0]!.ctl('query', 'echo', '--tag', 'role=(a)\\1')
@@ -119,7 +119,7 @@ test("monitor streams queries, member changes and log lines, including lines bel
   } finally {
     child.kill('SIGKILL')
   }
-}, 60_000)
+})
 
 test('force-leave rejects a live node, and lets any member remove or prune a failed node', async () => {
   const [asked, , , , victim] = daemons as [Daemon, Daemon, Daemon, Daemon, Daemon]
@@ -154,4 +154,4 @@ test('force-leave rejects a live node, and lets any member remove or prune a fai
 
   daemons[4] = await victim.restart()
   await eventually('it to be alive to all again', everywhere('alive'))
-}, 90_000)
+})

@@ -9,7 +9,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { freePort } from '../support/ports.ts'
 import { writeFiles } from './deploy/fleet.ts'
 
-describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, () => {
+describe('a build in a checkout whose daemon is running', () => {
   let box: Sandbox
   let daemon: Daemon
   let web: string
@@ -27,7 +27,7 @@ describe('a build in a checkout whose daemon is running', { timeout: 120_000 }, 
     daemonsBuild = current()
     web = `127.0.0.1:${await freePort()}`
     daemon = await box.start({ name: 'n0', init: true, program: inCheckout('dist/fleetd.js'), flags: ['--web', web] })
-  }, 120_000)
+  })
   afterAll(() => box?.close())
 
   test('never leaves dist/ incomplete', async () => {

@@ -64,7 +64,7 @@ test('a new host accepts a recovered ledger after the operator who signed the re
   const { token } = await host.json<{ token: string }>('invite', '--key', heirKey)
   const late = await box.start({ name: 'late', group: 'web', join: [token] })
   await expect.poll(() => ledgerAt(late), POLL).toMatchObject({ phase: 'done' })
-}, 180_000)
+})
 
 test('a new host with no reachable peers neither suggests nor allows a ledger recovery', async () => {
   const [founder] = (await box.fleet(1, () => ({ group: 'web' }))) as [Daemon]
@@ -80,4 +80,4 @@ test('a new host with no reachable peers neither suggests nor allows a ledger re
     code: 5,
     stderr: expect.stringContaining('has never reached another member'),
   })
-}, 60_000)
+})

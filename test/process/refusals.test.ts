@@ -36,7 +36,7 @@ beforeAll(async () => {
   box = await sandbox()
   daemon = await box.start({ name: 'solid', init: true, flags: ['--tag', 'keep=this'] })
   ;({ fleet, id: self } = await daemon.json<{ fleet: FleetId; id: NodeId }>('info'))
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 interface Ended {
@@ -260,7 +260,7 @@ test('disconnects a peer that sends garbage instead of a handshake, and keeps ru
     ),
   )
   await stillItself()
-}, 30_000)
+})
 
 test('refuses to start if the data directory or port is in use, and reports which', async () => {
   const second = await run(FLEETD, '--data-dir', daemon.dir, '--listen', '127.0.0.1:0', '--log-level', 'error')
@@ -283,7 +283,7 @@ test('rejects a data directory from a newer fleetd without modifying it', async 
   expect(refused.code).toBe(5)
   expect(sentence(refused)).toMatch(/newer/)
   expect(readdirSync(dir)).toEqual(before)
-}, 30_000)
+})
 
 test('image build fails with a one-line error on a full disk, and succeeds once space is freed', async ({ skip }) => {
   skip(lacks(...MOUNTS))
@@ -310,7 +310,7 @@ test('image build fails with a one-line error on a full disk, and succeeds once 
   } finally {
     execFileSync('umount', ['--lazy', dir])
   }
-}, 60_000)
+})
 /** Deterministic pseudo-random bytes. */
 const generateNoise = (seed: number): Uint8Array => {
   const bytes = new Uint8Array(2 ** 20)

@@ -51,7 +51,7 @@ beforeAll(async () => {
     flags: ['--api', '127.0.0.1:0', '--api-token-file', tokenFile],
   })
   await look()
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const remote = (...args: string[]): Promise<CtlResult> =>
@@ -190,7 +190,7 @@ test('a stalled TLS handshake does not delay shutdown', async () => {
   expect(daemon.log()).toContain('fleetd ready')
   await look()
   expect(performance.now() - since).toBeLessThan(9_000)
-}, 60_000)
+})
 
 test('the TLS API resets plain HTTP connections, and fleetctl suggests the HTTPS address', async () => {
   const { hostname, port } = new URL(address)
@@ -261,7 +261,7 @@ test('fleetd and fleetctl reject a world-readable token file', async () => {
   expect(none).toMatchObject({ code: 1, stderr: expect.stringContaining('cannot read the file') })
   const weak = await refusedStart('--api', '127.0.0.1:0', '--api-token-file', secret('weak', 'hunter2'))
   expect(weak).toMatchObject({ code: 2, stderr: expect.stringContaining('openssl rand -hex 32') })
-}, 120_000)
+})
 
 test('refuses to serve the API on a non-loopback address without a token', async () => {
   const refused = await refusedStart('--api', '0.0.0.0:0')
@@ -269,7 +269,7 @@ test('refuses to serve the API on a non-loopback address without a token', async
   expect(refused.stderr).toMatch(
     /^fleetd: api: 0\.0\.0\.0:0 can be reached from other hosts.*loopback.*--api-token-file FILE.*\n$/,
   )
-}, 60_000)
+})
 
 test('uses a configured certificate, and rejects a mismatched private key', async () => {
   const given = makeCertificate(['fleet.example'], Date.now())
@@ -283,7 +283,7 @@ test('uses a configured certificate, and rejects a mismatched private key', asyn
   expect(existsSync(join(second.dir, 'api-key.pem'))).toBe(false)
   second.kill('SIGTERM')
   await second.exited()
-}, 120_000)
+})
 
 test('reloads a renewed certificate, and keeps the old one if the new file is invalid', async () => {
   const before = info.apiFingerprint

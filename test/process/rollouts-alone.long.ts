@@ -20,7 +20,7 @@ import { type Voyage, voyage } from './voyage.ts'
 let at: Voyage
 beforeAll(async () => {
   at = await voyage()
-}, 120_000)
+})
 afterAll(() => at?.box.close())
 
 test('an online device applies a locally coordinated plan, and rolls it back on "rollout undo"', async () => {
@@ -32,7 +32,7 @@ test('an online device applies a locally coordinated plan, and rolls it back on 
   await at.shore.json('rollout', 'undo', '--group', 'ships')
   await at.shows(at.shore, 'nav:v1')
   await at.reaches(at.shore, 'rolled-back')
-}, 180_000)
+})
 
 test('an offline device rolls back a failed image, and reports it after reconnecting', async () => {
   await at.ship.json('image', 'import', await at.atSea('v3'))
@@ -45,7 +45,7 @@ test('an offline device rolls back a failed image, and reports it after reconnec
   await at.inPort()
   expect(await at.reaches(at.shore, 'rolled-back')).toMatchObject({ generation: 3, failed: 1 })
   expect((await at.plan('v3')).stderr).toContain('nav:v3 failed in group ships before')
-}, 180_000)
+})
 
 /**
  * Replaces a bundle's plan. A bundle is a 16-byte header followed by frames, each of which has a type letter, a length
@@ -96,7 +96,7 @@ test('rejects a forged or expired plan with a reason, even if the clock is set b
   // An unexpired plan is accepted despite the wrong clock.
   await at.ship.json('image', 'import', file)
   await at.shows(at.ship, 'nav:v2')
-}, 180_000)
+})
 
 function planIn(bundle: Buffer, fleet: FleetId): Plan {
   for (let at = 16; ; at += 5 + bundle.readUInt32BE(at + 1))

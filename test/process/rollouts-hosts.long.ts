@@ -41,7 +41,7 @@ beforeAll(async () => {
   }
   expect((await rollout('v1', '--strategy', 'at-once')).code).toBe(0)
   expect((await rollout('v2', '--max-unavailable', '2')).code).toBe(0)
-}, 240_000)
+})
 afterAll(() => box?.close())
 
 const node = (...args: string[]) => hosts[0]!.ctl('node', ...args, '--timeout', '60s')
@@ -100,7 +100,7 @@ test('a drained host keeps its permit across restarts, and rollouts skip it unti
   expect(await member('n2')).toMatchObject({ drained: null, layers: [{ version: 'shop:v3' }] })
   expect(await held()).toEqual([])
   expect(await node('undrain', 'n2')).toMatchObject({ code: 6, stderr: expect.stringMatching(/is not drained/) })
-}, 240_000)
+})
 
 test('a host whose drain hook fails stays in service and releases its permit', async () => {
   writeFileSync(stuck('n1'), '')
@@ -111,7 +111,7 @@ test('a host whose drain hook fails stays in service and releases its permit', a
   rmSync(stuck('n1'))
   await eventually('its permit to be back', async () => (await held()).length === 0)
   expect(await member('n1')).toMatchObject({ drained: null })
-}, 120_000)
+})
 
 test("node replace reinstalls a host's images and waits until it is healthy", async () => {
   const since = async () => (await hosts[0]!.json<DriftReportView>('drift', 'n1')).layers[0]!.since
@@ -122,7 +122,7 @@ test("node replace reinstalls a host's images and waits until it is healthy", as
   })
   expect(await since()).toBeGreaterThan(before!)
   expect(await held()).toEqual([])
-}, 120_000)
+})
 
 test('updates a host in a protected group only after an operator consents for that host', async () => {
   const file = join(box.dir, 'policy.yaml')
@@ -138,4 +138,4 @@ test('updates a host in a protected group only after an operator consents for th
   expect((await member('n1')).layers[0]!.version).toBe('shop:v1')
   expect(await status()).toMatchObject({ phase: 'rolling', ok: 1, pending: 2, permits: [] })
   expect(await explain('n0')).toMatch(/waiting for an operator's consent/)
-}, 240_000)
+})

@@ -40,7 +40,7 @@ beforeAll(async () => {
   }
   expect(await start('v1', '--strategy', 'at-once')).toMatchObject({ code: 0 })
   expect(await start('v2')).toMatchObject({ code: 0 })
-}, 180_000)
+})
 afterAll(() => box?.close())
 beforeEach(() => watched.forget())
 
@@ -77,7 +77,7 @@ test('no request fails during a rollback at 200 requests per second, if clients 
   expect(watched.list()).toHaveLength(NODES)
   expect(mostAtOnce(watched.list())).toBe(1)
   expect(retried).toBeGreaterThan(0)
-}, 120_000)
+})
 
 test('a failing canary is rolled back within 10 s of its health deadline, and no other node is touched', async () => {
   const before = daemons.map(program)
@@ -96,4 +96,4 @@ test('a failing canary is rolled back within 10 s of its health deadline, and no
   const same = daemons.filter((daemon, index) => program(daemon) === before[index]).map(({ name }) => name)
   expect(same).toEqual(daemons.map(({ name }) => name).filter(name => name !== canary!.name))
   console.log(`undone ${((took - DEADLINE) / 1000).toFixed(1)} s after the health deadline`)
-}, 120_000)
+})

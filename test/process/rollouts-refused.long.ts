@@ -75,7 +75,7 @@ beforeAll(async () => {
   await eventually('the rollout to be done', async () => (await ledger()).phase === 'done', { seconds: 60 })
   const { chain } = await first.json<{ chain: string[] }>('policy', 'show')
   good = openPlan(authorityFrom(chain.map(text => Buffer.from(text, 'base64url'))), carriedOut).body
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const ledger = (): Promise<LedgerView> => honest[0]!.json<LedgerView>('ledger', 'show', 'web')
@@ -152,21 +152,17 @@ const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
   ],
 ]
 
-test.each(CASES)(
-  "every node's API rejects a plan that is %s",
-  async (_, make, status, reason) => {
-    const before = await standing()
-    const bytes = make()
-    for (const daemon of honest) {
-      const answer = await submit(daemon, bytes)
-      expect(answer.detail, daemon.name).toMatch(reason)
-      expect(answer.status, daemon.name).toBe(status)
-      await eventually('an audit entry', () => refusals(daemon).some(text => reason.test(text)))
-    }
-    expect(await standing()).toEqual(before)
-  },
-  60_000,
-)
+test.each(CASES)("every node's API rejects a plan that is %s", async (_, make, status, reason) => {
+  const before = await standing()
+  const bytes = make()
+  for (const daemon of honest) {
+    const answer = await submit(daemon, bytes)
+    expect(answer.detail, daemon.name).toMatch(reason)
+    expect(answer.status, daemon.name).toBe(status)
+    await eventually('an audit entry', () => refusals(daemon).some(text => reason.test(text)))
+  }
+  expect(await standing()).toEqual(before)
+})
 
 test('every node rejects a replay of a completed plan', async () => {
   const before = await standing()
@@ -178,7 +174,7 @@ test('every node rejects a replay of a completed plan', async () => {
     await eventually('an audit entry', () => refusals(daemon).some(text => /can be used only once/.test(text)))
   }
   expect(await standing()).toEqual(before)
-}, 60_000)
+})
 
 test.each(CASES)(
   'peers reject a plan that is %s when a rogue member gossips and proposes it',
@@ -196,7 +192,6 @@ test.each(CASES)(
       )
     expect(await standing()).toEqual(before)
   },
-  180_000,
 )
 
 test('every node rejects a plan with one signature once the policy requires two', async () => {
@@ -221,7 +216,7 @@ test('every node rejects a plan with one signature once the policy requires two'
     await eventually('an audit entry', () => refusals(daemon).some(text => reason.test(text)))
   }
   expect(await standing()).toEqual(before)
-}, 60_000)
+})
 
 test('runs a plan after the second operator approves it', async () => {
   const [first] = honest as [Daemon]
@@ -246,4 +241,4 @@ test('runs a plan after the second operator approves it', async () => {
     },
     { seconds: 40, seen: () => seen },
   )
-}, 60_000)
+})

@@ -14,7 +14,7 @@ beforeAll(async () => {
   shop = await shops()
   daemons = [...shop.daemons]
   expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
-}, 120_000)
+})
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
@@ -46,7 +46,7 @@ test('--select updates only the hosts with a matching tag', async () => {
   expect(await shop.reaches('done')).toMatchObject({ total: 2, ok: 2 })
   expect(gone().sort()).toEqual(['n2', 'n3'])
   expect((await member('n0')).layers[0]!.version).toBe('shop:v1')
-}, 60_000)
+})
 
 test('reads a plan from a file, lets flags override it, and rejects an unsupported strategy', async () => {
   const file = join(shop.box.dir, 'plan.yaml')
@@ -64,7 +64,7 @@ test('reads a plan from a file, lets flags override it, and rejects an unsupport
   })
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: blue-green\n')
   expect(await start()).toMatchObject({ code: 2, stderr: expect.stringMatching(/plan\.yaml:3: .*rolling, canary/) })
-}, 60_000)
+})
 
 test('pauses a stalled rollout at its progress deadline, and resumes when the failed host returns', async () => {
   await lose(3)
@@ -82,7 +82,7 @@ test('pauses a stalled rollout at its progress deadline, and resumes when the fa
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 3 })
   const { rollouts } = await shop.first.json<{ rollouts: RolloutStatusView[] }>('rollout', 'list')
   expect(rollouts).toMatchObject([{ group: 'web', phase: 'done', image: { version: 'shop:v3' } }])
-}, 120_000)
+})
 
 test('a host that missed an image built with --barrier installs it before the next image', async () => {
   await build('v4', '--barrier')
@@ -98,7 +98,7 @@ test('a host that missed an image built with --barrier installs it before the ne
     'replaced shop:v4 with shop:v5',
   ])
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 4 })
-}, 120_000)
+})
 
 test('refuses to roll back past an irreversible image without --force', async () => {
   await build('v6', '--irreversible')
@@ -108,7 +108,7 @@ test('refuses to roll back past an irreversible image without --force', async ()
   expect(await shop.start('v5')).toMatchObject({ code: 5, stderr: expect.stringContaining('--force') })
   expect((await shop.start('v5', '--force', '--detach')).code).toBe(0)
   await shop.reaches('done')
-}, 90_000)
+})
 
 test("a host without an image's --requires dependency waits, and the rollout is rejected if all lack it", async () => {
   const layer = { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' }
@@ -133,4 +133,4 @@ test("a host without an image's --requires dependency waits, and the rollout is 
   )
   expect(versions.slice(2)).toEqual(['shop:v5', 'shop:v5'])
   await shop.verb('abort', '--reason', 'base first')
-}, 120_000)
+})

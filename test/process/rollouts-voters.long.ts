@@ -67,7 +67,7 @@ describe('permanent loss of one of three voters', () => {
   let all: Electorate
   beforeAll(async () => {
     all = await electorate(4, 3)
-  }, 120_000)
+  })
   afterAll(() => all?.box.close())
 
   test('replaces a written-off voter, so that the quorum survives a second failure', async () => {
@@ -88,14 +88,14 @@ describe('permanent loss of one of three voters', () => {
     const back = await all.daemons.get('n0')!.ctl('node', 'write-off', second, '--reason', 'so is its')
     expect(back).toMatchObject({ code: 0 })
     await eventually('the rollout to be done', async () => (await all.ledger()).phase === 'done')
-  }, 120_000)
+  })
 })
 
 describe('permanent loss of the founding node', () => {
   let all: Electorate
   beforeAll(async () => {
     all = await electorate(4, 3)
-  }, 120_000)
+  })
   afterAll(() => all?.box.close())
 
   /**
@@ -130,7 +130,7 @@ describe('permanent loss of the founding node', () => {
       const target = (await all.ledger('n4')).targets.app
       return members.find(({ name }) => name === 'n4')?.layers[0]?.digest === target
     })
-  }, 180_000)
+  })
 })
 
 describe('permanent loss of three of five voters', () => {
@@ -141,7 +141,7 @@ describe('permanent loss of three of five voters', () => {
     all = await electorate(5, 5)
     gone = ['n1', 'n3', 'n4']
     left = ['n0', 'n2']
-  }, 120_000)
+  })
   afterAll(() => all?.box.close())
 
   const recover = (...args: string[]): Promise<CtlResult> =>
@@ -164,7 +164,7 @@ describe('permanent loss of three of five voters', () => {
     const other = join(all.box.dir, 'other.key')
     expect((await all.daemons.get('n0')!.ctl('key', 'new', '--key', other)).code).toBe(0)
     expect(await recover('--key', other, ...named())).toMatchObject({ code: 5 })
-  }, 120_000)
+  })
 
   test('a signed recovery locks out the lost voters and rebuilds the ledger on the surviving hosts', async () => {
     const recovered = await recover(...named())
@@ -182,7 +182,7 @@ describe('permanent loss of three of five voters', () => {
     }
     const { entries } = await all.daemons.get('n0')!.json<AuditList>('audit', 'list', '--kind', 'recovery')
     expect(entries).toMatchObject([{ subject: 'web', text: expect.stringMatching(/3 lost voters: the rack burnt/) }])
-  }, 120_000)
+  })
 
   test('a recovered group completes a rollout after all survivors are killed and restarted', async () => {
     for (const name of left) all.daemons.get(name)!.kill('SIGKILL')
@@ -197,7 +197,7 @@ describe('permanent loss of three of five voters', () => {
       const { phase, generation } = await all.ledger()
       return phase === 'done' && generation === 102
     })
-  }, 120_000)
+  })
 
   test('a lost voter that returns accepts the recovery and no longer votes', async () => {
     const back = await all.lost.get('n1')!.restart()
@@ -211,7 +211,7 @@ describe('permanent loss of three of five voters', () => {
     expect(voters.map(({ name }) => name)).not.toContain('n1')
     const { id } = await back.json<{ id: string }>('info')
     expect(fenced).toContain(id)
-  }, 120_000)
+  })
 })
 
 test("a group created after the fleet's first host is lost needs a ledger recovery before any rollout", async () => {
@@ -237,4 +237,4 @@ test("a group created after the fleet's first host is lost needs a ledger recove
   } finally {
     await all.box.close()
   }
-}, 180_000)
+})

@@ -10,7 +10,7 @@ let shop: Shops
 beforeAll(async () => {
   shop = await shops()
   expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
-}, 120_000)
+})
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
@@ -19,7 +19,7 @@ test('a canary rollout updates the remaining hosts automatically once the --soak
   await shop.reaches('done')
   const [canary, ...others] = shop.disruptions()
   expect(Math.min(...others.map(({ begin }) => begin)) - canary!.end).toBeGreaterThanOrEqual(500)
-}, 60_000)
+})
 
 test('updates hosts only inside the maintenance window, even after a pause and resume', async () => {
   const month = (new Date().getUTCMonth() + 6) % 12
@@ -42,7 +42,7 @@ test('updates hosts only inside the maintenance window, even after a pause and r
   await shop.started('v1', '--window', '* * * * */2m', '--max-unavailable', '2')
   await shop.reaches('done')
   expect(mostAtOnce(shop.disruptions())).toBeLessThanOrEqual(2)
-}, 90_000)
+})
 
 test('rolls back if a node becomes unhealthy during the final analysis period', async () => {
   await shop.started('v2', '--analysis', '1h', '--max-failed', '1', '--max-unavailable', '3')
@@ -58,4 +58,4 @@ test('rolls back if a node becomes unhealthy during the final analysis period', 
     code: 5,
     stderr: expect.stringMatching(/failed in group web before.*--force/),
   })
-}, 90_000)
+})

@@ -9,7 +9,7 @@ import { GROUP, type Shops, shops, ZONES } from './shops.ts'
 let shop: Shops
 beforeAll(async () => {
   shop = await shops()
-}, 60_000)
+})
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
 
@@ -19,7 +19,7 @@ test('updating all hosts together requires an explicit --strategy at-once', asyn
   expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 4, waves: [] })
   expect(shop.disruptions()).toHaveLength(4)
-}, 60_000)
+})
 
 test('--strategy waves orders hosts by the --order-by tag, waits between waves, and reports each wave', async () => {
   await shop.started('v2', '--strategy', 'waves', '--waves', '1,50%', '--soak', '1h', '--order-by', 'place')
@@ -43,7 +43,7 @@ test('--strategy waves orders hosts by the --order-by tag, waits between waves, 
     ['n0', 'n1'],
   ])
   expect(mostAtOnce(shop.disruptions())).toBe(1)
-}, 60_000)
+})
 
 test('enforces --max-per-zone even when the overall budget is larger', async () => {
   await shop.started('v1', '--max-unavailable', '3', '--max-per-zone', '1')
@@ -51,7 +51,7 @@ test('enforces --max-per-zone even when the overall budget is larger', async () 
   const list = shop.disruptions()
   expect(list).toHaveLength(4)
   for (const zone of ZONES) expect(mostAtOnce(list.filter(({ name }) => zone.includes(name)))).toBe(1)
-}, 60_000)
+})
 
 test('--dry-run prints the scope, estimated duration and warnings, and submits nothing', async () => {
   const { code, stdout } = await shop.start(
@@ -70,7 +70,7 @@ test('--dry-run prints the scope, estimated duration and warnings, and submits n
   expect(stdout).toMatch(/about 1m 30s if nothing fails.*at most 2m/)
   expect(stdout).toMatch(/warning: all 2 hosts of zone a may be down at once/)
   expect((await shop.status()).generation).toBe(3)
-}, 60_000)
+})
 
 test('a member that failed before the rollout began counts against the budget until it returns', async () => {
   const [, , , last] = shop.daemons
@@ -96,7 +96,7 @@ test('a member that failed before the rollout began counts against the budget un
       .map(({ name }) => name)
       .sort(),
   ).toEqual(['n0', 'n1', 'n2'])
-}, 60_000)
+})
 
 test('rollout history lists generations, and undo --to reverts to a chosen one', async () => {
   const history = await shop.first.json<RolloutHistory>('rollout', 'history', ...GROUP)
@@ -116,4 +116,4 @@ test('rollout history lists generations, and undo --to reverts to a chosen one',
   })
   await shop.verb('abort', '--reason', 'never mind')
   expect(await shop.status()).toMatchObject({ phase: 'aborted', reason: 'never mind' })
-}, 60_000)
+})

@@ -41,7 +41,7 @@ test('three daemons report round-trip times to both probed and unprobed peers', 
   } finally {
     await box.close()
   }
-}, 240_000)
+})
 
 /** Checks doctor's report on the three daemons, before and after the third stops. */
 async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<void> {

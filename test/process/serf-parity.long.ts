@@ -116,12 +116,12 @@ async function startSide(kind: Side['kind']): Promise<Side> {
   return { kind, on, target, killB }
 }
 
-describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('serf'))('parity between fleetd and a Serf agent', () => {
   beforeAll(async () => {
     box = await sandbox()
     writeFileSync(join(box.dir, 'record.sh'), RECORDER)
     sides = [await startSide('serf'), await startSide('fleetd')]
-  }, 120_000)
+  })
   afterAll(async () => {
     for (const agent of agents) agent.kill('SIGKILL')
     await box?.close()

@@ -41,7 +41,7 @@ describe.skipIf(lacks('serf'))('the serf CLI against real daemons', () => {
       'all three to be seen alive',
       async () => (await prints('members')).match(/ alive /g)?.length === 3,
     )
-  }, 120_000)
+  })
   afterAll(() => box?.close())
 
   test('"serf members" lists the same members as "fleetctl members"', async () => {

@@ -78,7 +78,7 @@ beforeAll(async () => {
   }))
   await rollOut('v1', '--strategy', 'at-once')
   await untilWeight(5)
-}, 90_000)
+})
 afterAll(() => box?.close())
 
 test('restarting only the daemon leaves the app running and runs none of its hooks', async () => {
@@ -86,7 +86,7 @@ test('restarting only the daemon leaves the app running and runs none of its hoo
   await boot()
   await untilWeight(5)
   expect(journal()).toEqual([])
-}, 60_000)
+})
 
 test('a host drains on shutdown and returns to service on startup', async () => {
   set('hold')
@@ -107,7 +107,7 @@ test('a host drains on shutdown and returns to service on startup', async () => 
   clear('no-undrain')
   await untilWeight(5)
   expect(journal()).toEqual(['drain', 'stop', 'start', 'undrain'])
-}, 60_000)
+})
 
 test('FleetLock allows a reboot only after a successful drain', async () => {
   forget()
@@ -126,7 +126,7 @@ test('FleetLock allows a reboot only after a successful drain', async () => {
   await untilWeight(5)
   expect(journal()).toEqual(['drain', 'stop', 'start', 'undrain'])
   await eventually('the permit to be released', async () => (await fleetLock('steady-state')).status === 200)
-}, 60_000)
+})
 
 test('a host that an operator drained stays drained after a boot', async () => {
   expectExit(await hosts[0].ctl('node', 'drain', 'n1', '--reason', 'new disk'), 0)
@@ -137,7 +137,7 @@ test('a host that an operator drained stays drained after a boot', async () => {
   expect(journal()).not.toContain('undrain')
   expectExit(await hosts[0].ctl('node', 'undrain', 'n1'), 0)
   await untilWeight(5)
-}, 60_000)
+})
 
 test("a reboot during a rollout's soak period is not counted as a failure, but a later failed check is", async () => {
   const status = () => hosts[0].json<{ phase: string; failed: number }>('rollout', 'status')
@@ -159,4 +159,4 @@ test("a reboot during a rollout's soak period is not counted as a failure, but a
   expect(await status()).toMatchObject({ phase: 'soaking', failed: 0 })
   set('slow')
   await eventually('the failure to count', async () => (await status()).phase !== 'soaking')
-}, 60_000)
+})

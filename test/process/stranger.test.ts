@@ -20,7 +20,7 @@ beforeAll(async () => {
     group: 'secretgroup',
     zone: 'secretzone',
   }))
-}, 60_000)
+})
 afterAll(async () => {
   await ours?.close()
   await theirs?.close()
@@ -61,7 +61,7 @@ test('a daemon of another fleet that dials every member learns no fleet data and
   for (const daemon of fleet) expect(await members(daemon)).toEqual(['secretname0', 'secretname1', 'secretname2'])
   for (const secret of SECRETS) expect(knows(foreigner)).not.toContain(secret)
   for (const daemon of fleet) expect(knows(daemon)).not.toContain('foreigner')
-}, 60_000)
+})
 
 test('a daemon without a certificate learns no fleet data and is not listed', async () => {
   const stray = await theirs.start({
@@ -74,7 +74,7 @@ test('a daemon without a certificate learns no fleet data and is not listed', as
   for (const secret of SECRETS) expect(listed.stdout + listed.stderr).not.toContain(secret)
   for (const secret of SECRETS) expect(knows(stray)).not.toContain(secret)
   for (const daemon of fleet) expect(await members(daemon)).toEqual(['secretname0', 'secretname1', 'secretname2'])
-}, 60_000)
+})
 
 test('positive control: a real member knows all the fleet data that outsiders must not learn', async () => {
   const member = fleet[1]!

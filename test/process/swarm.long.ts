@@ -40,7 +40,7 @@ beforeAll(async () => {
     '--kind',
     'file',
   ))
-}, 240_000)
+})
 afterAll(() => box?.close())
 
 const fetchImage = (daemon: Daemon) => daemon.ctl('--timeout', '300s', '--format', 'json', 'image', 'fetch', digest)

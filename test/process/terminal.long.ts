@@ -12,7 +12,7 @@ import { type BusyFleet, busyFleet, GROUP, NEWER } from './busy-fleet.ts'
 let fleet: BusyFleet
 beforeAll(async () => {
   fleet = await busyFleet()
-}, 180_000)
+})
 afterAll(() => fleet?.box.close())
 
 const ESCAPE = '\u001b'

@@ -11,7 +11,7 @@ let daemons: Daemon[]
 beforeAll(async () => {
   box = await sandbox()
   daemons = await box.fleet(COUNT, () => ({ flags: ['--profile', 'lan'] }))
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 // Uses the API directly: twenty fleetctl processes per poll would starve the daemons.
@@ -34,7 +34,7 @@ test('twenty daemons joined through one address all see twenty alive members', a
     },
     { seconds: 30 },
   )
-}, 60_000)
+})
 
 test('a daemon frozen for three seconds does not stay marked as failed', async () => {
   const sleeper = daemons[7]!
@@ -46,7 +46,7 @@ test('a daemon frozen for three seconds does not stay marked as failed', async (
     for (const daemon of daemons) if ((await statuses(daemon)).get(sleeper.name) !== 'alive') return false
     return true
   })
-}, 60_000)
+})
 
 test('all peers mark a killed daemon as failed, and as alive after its restart', async () => {
   const victim = daemons[11]!
@@ -62,7 +62,7 @@ test('all peers mark a killed daemon as failed, and as alive after its restart',
     for (const daemon of others) if ((await statuses(daemon)).get(victim.name) !== 'alive') return false
     return true
   })
-}, 90_000)
+})
 
 test('all peers mark a daemon that leaves as left, not failed', async () => {
   const leaver = daemons[COUNT - 1]!
@@ -73,4 +73,4 @@ test('all peers mark a daemon that leaves as left, not failed', async () => {
     for (const daemon of others) if ((await statuses(daemon)).get(leaver.name) !== 'left') return false
     return true
   })
-}, 60_000)
+})

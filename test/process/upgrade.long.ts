@@ -61,7 +61,7 @@ beforeAll(async () => {
   ]
   expect(await first.ctl(...rollout)).toMatchObject({ code: 0 })
   programs = starts()
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 async function expectNoAgentLayer(): Promise<void> {
@@ -93,7 +93,7 @@ test('if the first upgrade fails, the host reverts to the original fleetd and th
   expect(stdout).not.toContain('web generation')
   expect(code).toBe(3)
   await expectNoAgentLayer()
-}, 90_000)
+})
 
 test('upgrading from a tarball updates every group one host at a time, without restarting any program', async () => {
   await bundleAgent(packageOf(NEXT), { version: NEXT })
@@ -110,7 +110,7 @@ test('upgrading from a tarball updates every group one host at a time, without r
   expect(mostAtOnce(watched.list())).toBe(1)
   expect(starts()).toEqual(programs)
   for (const pid of programs) process.kill(Number(pid), 0)
-}, 150_000)
+})
 
 test('upgrading from a copy of the running version is a no-op, and a downgrade is rejected', async () => {
   cpSync(packageOf(NEXT), join(box.dir, 'copy'), { recursive: true })
@@ -128,4 +128,4 @@ test('if an upgrade fails after an earlier one succeeded, the daemon reverts to 
   expect(await upgrade(packageOf('9.0.1', 'exit 9'), '--group', 'web')).toMatchObject({ code: 3 })
   expect(await versions()).toEqual([NEXT, NEXT, NEXT])
   expect(starts()).toEqual(programs)
-}, 90_000)
+})

@@ -25,96 +25,80 @@ async function rollOut(from: Daemon, version: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-test(
-  'the last host can still roll out an image after the others leave via fleetctl, Serf RPC and Ctrl-C',
-  async () => {
-    const port = await freePort()
-    const hosts = await box.fleet(5, at => ({ ...HOST, flags: at === 3 ? ['--serf-rpc', `127.0.0.1:${port}`] : [] }))
-    const last = hosts[4]!
-    await votersBecome(last, 5)
-    await rollOut(last, 'v1')
-    const bySerf = (): void => {
-      const requests = [{ Command: 'handshake', Seq: 0 }, { Version: 1 }, { Command: 'leave', Seq: 1 }]
-      connect(port, '127.0.0.1')
-        .on('error', () => undefined)
-        .resume()
-        .write(Buffer.concat(requests.map(each => encode(each))))
-    }
-    const ways = [() => hosts[0]!.json('leave'), () => hosts[1]!.kill('SIGINT'), () => hosts[2]!.json('leave'), bySerf]
-    for (const [at, leave] of ways.entries()) {
-      await leave()
-      expect(await hosts[at]!.exited()).toBe(0)
-      const { voters } = await last.json<LedgerView>('ledger', 'show', 'web')
-      expect(voters.map(({ name }) => name)).not.toContain(`n${at}`)
-      expect(voters).toHaveLength([3, 3, 1, 1][at]!)
-    }
-    await rollOut(last, 'v2')
-  },
-  TIMEOUT_MS,
-)
+test('the last host can still roll out an image after the others leave via fleetctl, Serf RPC and Ctrl-C', async () => {
+  const port = await freePort()
+  const hosts = await box.fleet(5, at => ({ ...HOST, flags: at === 3 ? ['--serf-rpc', `127.0.0.1:${port}`] : [] }))
+  const last = hosts[4]!
+  await votersBecome(last, 5)
+  await rollOut(last, 'v1')
+  const bySerf = (): void => {
+    const requests = [{ Command: 'handshake', Seq: 0 }, { Version: 1 }, { Command: 'leave', Seq: 1 }]
+    connect(port, '127.0.0.1')
+      .on('error', () => undefined)
+      .resume()
+      .write(Buffer.concat(requests.map(each => encode(each))))
+  }
+  const ways = [() => hosts[0]!.json('leave'), () => hosts[1]!.kill('SIGINT'), () => hosts[2]!.json('leave'), bySerf]
+  for (const [at, leave] of ways.entries()) {
+    await leave()
+    expect(await hosts[at]!.exited()).toBe(0)
+    const { voters } = await last.json<LedgerView>('ledger', 'show', 'web')
+    expect(voters.map(({ name }) => name)).not.toContain(`n${at}`)
+    expect(voters).toHaveLength([3, 3, 1, 1][at]!)
+  }
+  await rollOut(last, 'v2')
+})
 
-test(
-  "a new host finds the group's ledger when every voter was replaced before the first rollout",
-  async () => {
-    let hosts = await box.fleet(3, () => QUICK)
-    await votersBecome(hosts[0]!, hosts)
-    for (const name of ['r0', 'r1', 'r2']) {
-      await terminate(hosts.shift()!)
-      hosts.push(await addHost(box, hosts[0]!, { ...QUICK, name }))
-      await votersBecome(hosts[2]!, hosts)
-    }
-    await terminate(...hosts)
-    hosts = await Promise.all(hosts.map(host => host.restart()))
-    const late = await addHost(box, hosts[0]!, { ...QUICK, name: 'late' })
-    await votersBecome(late, hosts)
-    await rollOut(late, 'v1')
-  },
-  TIMEOUT_MS,
-)
+test("a new host finds the group's ledger when every voter was replaced before the first rollout", async () => {
+  let hosts = await box.fleet(3, () => QUICK)
+  await votersBecome(hosts[0]!, hosts)
+  for (const name of ['r0', 'r1', 'r2']) {
+    await terminate(hosts.shift()!)
+    hosts.push(await addHost(box, hosts[0]!, { ...QUICK, name }))
+    await votersBecome(hosts[2]!, hosts)
+  }
+  await terminate(...hosts)
+  hosts = await Promise.all(hosts.map(host => host.restart()))
+  const late = await addHost(box, hosts[0]!, { ...QUICK, name: 'late' })
+  await votersBecome(late, hosts)
+  await rollOut(late, 'v1')
+})
 
-test(
-  'a restarted voter remains a voter, even if another member could replace it',
-  async () => {
-    const hosts = await box.fleet(4, () => HOST)
-    const voters = await votersBecome(hosts[0]!, 3)
-    const { epoch } = await hosts[0]!.json<LedgerView>('ledger', 'show', 'web')
-    const voter = hosts.findLast(({ name }) => voters.includes(name))!
-    await terminate(voter)
-    await eventually('doctor to name the voter', async () =>
-      (await hosts[0]!.ctl('doctor')).stdout.includes(`has 3 voters, and ${voter.name} (failed) cannot vote`),
-    )
-    expect(await (await voter.restart()).json('ledger', 'show', 'web')).toMatchObject({ epoch })
-  },
-  TIMEOUT_MS,
-)
+test('a restarted voter remains a voter, even if another member could replace it', async () => {
+  const hosts = await box.fleet(4, () => HOST)
+  const voters = await votersBecome(hosts[0]!, 3)
+  const { epoch } = await hosts[0]!.json<LedgerView>('ledger', 'show', 'web')
+  const voter = hosts.findLast(({ name }) => voters.includes(name))!
+  await terminate(voter)
+  await eventually('doctor to name the voter', async () =>
+    (await hosts[0]!.ctl('doctor')).stdout.includes(`has 3 voters, and ${voter.name} (failed) cannot vote`),
+  )
+  expect(await (await voter.restart()).json('ledger', 'show', 'web')).toMatchObject({ epoch })
+})
 
-test(
-  'a host that joins after quorum is lost shows instructions for recovering the ledger',
-  async () => {
-    const hosts = await box.fleet(3, () => HOST)
-    await votersBecome(hosts[2]!, 3)
-    await rollOut(hosts[2]!, 'v1')
-    await terminate(hosts[0]!, hosts[1]!)
-    const late = await addHost(box, hosts[2]!, { ...HOST, name: 'late' })
-    const command = 'fleetctl ledger recover web --lost n0 --lost n1 --reason "voters lost"'
-    const asked = [['status'], ['rollout', 'status'], ['rollout', 'explain', 'late'], ['doctor']]
-    const answers = await Promise.all(asked.map(args => late.ctl(...args)))
-    for (const { stdout, stderr } of answers) {
-      expect((stdout + stderr).split('\n')[0]).toContain('group web has lost its quorum')
-      expect(stdout + stderr).toContain(command)
-    }
-    expect(answers.map(({ code }) => code)).toEqual([0, 7, 0, 1])
-    const words = [...command.matchAll(/"([^"]*)"|\S+/g)].map(([word, quoted]) => quoted ?? word)
-    await late.json(...words.slice(1))
-    expect((await late.ctl('status')).stdout).not.toContain('quorum')
-    // A host may learn of its permit only when it next polls the ledger, up to 90 s later.
-    await expect
-      .poll(async () => (await late.json<LedgerView>('ledger', 'show')).permits, { timeout: 120_000, interval: 500 })
-      .toEqual([])
-    await rollOut(late, 'v2')
-  },
-  TIMEOUT_MS,
-)
+test('a host that joins after quorum is lost shows instructions for recovering the ledger', async () => {
+  const hosts = await box.fleet(3, () => HOST)
+  await votersBecome(hosts[2]!, 3)
+  await rollOut(hosts[2]!, 'v1')
+  await terminate(hosts[0]!, hosts[1]!)
+  const late = await addHost(box, hosts[2]!, { ...HOST, name: 'late' })
+  const command = 'fleetctl ledger recover web --lost n0 --lost n1 --reason "voters lost"'
+  const asked = [['status'], ['rollout', 'status'], ['rollout', 'explain', 'late'], ['doctor']]
+  const answers = await Promise.all(asked.map(args => late.ctl(...args)))
+  for (const { stdout, stderr } of answers) {
+    expect((stdout + stderr).split('\n')[0]).toContain('group web has lost its quorum')
+    expect(stdout + stderr).toContain(command)
+  }
+  expect(answers.map(({ code }) => code)).toEqual([0, 7, 0, 1])
+  const words = [...command.matchAll(/"([^"]*)"|\S+/g)].map(([word, quoted]) => quoted ?? word)
+  await late.json(...words.slice(1))
+  expect((await late.ctl('status')).stdout).not.toContain('quorum')
+  // A host may learn of its permit only when it next polls the ledger, up to 90 s later.
+  await expect
+    .poll(async () => (await late.json<LedgerView>('ledger', 'show')).permits, { timeout: 120_000, interval: 500 })
+    .toEqual([])
+  await rollOut(late, 'v2')
+})
 
 test(
   'failed and leaving voters are replaced even if some voters run fleetd 0.1',

@@ -58,7 +58,6 @@ test.each(['deleted', 'restored from a snapshot'])(
     await terminate(a)
     expect(await ledgerAt(b)).toMatchObject({ epoch, permits: [{ name: 'n0' }] })
   },
-  180_000,
 )
 
 test('reports and replaces a voter that cannot write its state', async () => {
@@ -74,4 +73,4 @@ test('reports and replaces a voter that cannot write its state', async () => {
     hosts[0]!,
     hosts.filter(host => host !== broken),
   )
-}, 180_000)
+})

@@ -21,7 +21,7 @@ test("when the fleet's first node leaves, another member replaces it as voter in
   const last = await other.ctl('leave')
   expect(last.code).toBe(0)
   expect(last.stdout).toContain('This node was the last member')
-}, 120_000)
+})
 
 test('two of three voters that get SIGINT together hand the ledger over to the third', async () => {
   const [first, second, third] = (await box.fleet(3, () => ({ group: 'web' }))) as [Daemon, Daemon, Daemon]
@@ -29,4 +29,4 @@ test('two of three voters that get SIGINT together hand the ledger over to the t
   for (const daemon of [first, second]) daemon.kill('SIGINT')
   expect(await Promise.all([first.exited(), second.exited()])).toEqual([0, 0])
   expect(await votersOf(third, 'web')).toEqual(['n2'])
-}, 120_000)
+})

@@ -7,7 +7,7 @@ let hosts: Daemon[]
 beforeAll(async () => {
   box = await sandbox()
   hosts = await box.fleet(4, () => ({ group: 'web' }))
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 const permits = async (): Promise<unknown[]> =>

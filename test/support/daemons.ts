@@ -14,6 +14,8 @@ import { eventually } from './wait.ts'
 const ROOT = resolve(import.meta.dirname, '../..')
 export const FLEETD = join(ROOT, 'dist/fleetd.js')
 export const FLEETCTL = join(ROOT, 'dist/fleetctl.js')
+/** The tests start fleetctl thousands of times, and compiling is a fifth of each run. */
+const COMPILE_CACHE = join(ROOT, 'node_modules/.cache/fleetctl')
 
 export interface CtlResult {
   readonly code: number
@@ -198,7 +200,7 @@ export function fleetctl(args: readonly string[], env: NodeJS.ProcessEnv = {}): 
     const child = execFile(
       process.execPath,
       [FLEETCTL, ...args],
-      { env: { ...inherited(), ...env }, maxBuffer: 64 * 1024 * 1024 },
+      { env: { ...inherited(), NODE_COMPILE_CACHE: COMPILE_CACHE, ...env }, maxBuffer: 64 * 1024 * 1024 },
       (error, stdout, stderr) => {
         done({ code: error === null ? 0 : typeof error.code === 'number' ? error.code : 1, stdout, stderr })
       },

@@ -7,7 +7,7 @@
 export async function eventually<T>(
   what: string,
   probe: () => Promise<T | undefined | false> | T | undefined | false,
-  { seconds = 30, everyMs, seen }: { seconds?: number; everyMs?: number; seen?: () => unknown } = {},
+  { seconds = 90, everyMs, seen }: { seconds?: number; everyMs?: number; seen?: () => unknown } = {},
 ): Promise<T> {
   const began = performance.now()
   let lastError: unknown

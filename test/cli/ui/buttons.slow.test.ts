@@ -82,7 +82,7 @@ describeInBrowser('fleetctl ui with 30 apps in two groups', () => {
     writeFileSync(join(box.dir, 'broken'), '')
     browser = await startBrowser()
     await open(operator)
-  }, 300_000)
+  })
   afterAll(async () => {
     child?.kill()
     await browser?.close()

@@ -32,7 +32,7 @@ const answersAfter = (upload: string) => ({
   ].join('\n'),
 })
 
-describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
   let site: Site
   let [a, b, c] = [] as Machine[]
   let [first, second] = [] as string[]
@@ -108,8 +108,8 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
     await Promise.all([admit(a), type(`${IMPORT} podman ${IMAGES}`), type(`${IMPORT} docker ${IMAGES}`, { on: b })])
     first = await copyOfProject('first')
     second = await copyOfProject('second')
-  }, 180_000)
-  afterAll(() => site?.close(), 120_000)
+  })
+  afterAll(() => site?.close())
 
   test('gives these answers under Compose and Docker', async () => {
     // Debian's Docker has no buildx, which Compose needs to build.

@@ -5,7 +5,7 @@ import { appView } from '../../process/placement/support.ts'
 import { lacks } from '../../support/needs.ts'
 import { type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts'
 
-describe.skipIf(lacks(...SITE_NEEDS))('two apps that share a volume and name their host', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS))('two apps that share a volume and name their host', () => {
   let site: Site
   let first: Machine
   const ctl = (...args: string[]) => succeeds(first.daemon, ...args)
@@ -26,8 +26,8 @@ describe.skipIf(lacks(...SITE_NEEDS))('two apps that share a volume and name the
     await site.join(await site.plug('b', 'docker'))
     for (const name of ['web', 'worker']) expectExit(await deployOn('a', name), 0)
     await ctl('run', 'shop-web', '--', 'sh', '-c', 'echo kept >/media/upload')
-  }, 180_000)
-  afterAll(() => site.close(), 120_000)
+  })
+  afterAll(() => site.close())
 
   test('both move when one is deployed to another host', async () => {
     expectExit(await deployOn('b', 'web'), 0)

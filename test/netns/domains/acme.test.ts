@@ -14,7 +14,7 @@ import { authorityOn, CADDY, curl, SERVER, serialAt } from './support.ts'
 const HOSTS = FULL ? 6 : 4
 const ORDER = 'Added order'
 
-describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('many ingress hosts', { timeout: 240_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('many ingress hosts', () => {
   let site: Site
   let hosts: Machine[] = []
   let outside: Machine
@@ -54,11 +54,11 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('many ingres
     trust = await authority.startPebble()
     const file = { name: 'ingress', source: CADDY, run: { ingress: { acme: authority.acme } }, rollout: PATIENT }
     expectExit(await deploy(hosts[0]!.daemon, join(site.box.dir, 'ingress'), file), 0)
-  }, 300_000)
+  })
   afterAll(async () => {
     await authority?.stop()
     await site?.close()
-  }, 120_000)
+  })
 
   test('make one order for a name, also when one of them is replaced twice', async () => {
     pointAt(hosts[2]!, 'shop.example.com')

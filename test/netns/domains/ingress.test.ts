@@ -14,7 +14,7 @@ import { CADDY, curl, outputOf, SERVER, selfSigned } from './support.ts'
 
 const CHECK = { interval: '1s', timeout: '5s' }
 
-describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deploy adds', { timeout: 240_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deploy adds', () => {
   let site: Site
   let [podman, docker, plain, outside] = [] as Machine[]
 
@@ -40,8 +40,8 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
     plain = await site.join(await site.plug('plain', 'program'), { group: 'office' })
     outside = await site.plug('outside', 'program')
     await allSeeAlive([podman, docker, plain].map(({ daemon }) => daemon))
-  }, 300_000)
-  afterAll(() => site?.close(), 120_000)
+  })
+  afterAll(() => site?.close())
 
   describe('as a container', () => {
     let trust: string

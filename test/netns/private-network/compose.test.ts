@@ -52,7 +52,7 @@ const BUILD_REDIS = `programs='/usr/bin/redis-server /usr/bin/redis-cli'
   ln -s busybox root/bin/sh
   tar -C root -c . | podman import --change 'ENV PATH=/usr/bin:/bin' - localhost/redis:7`
 
-describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose project', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose project', () => {
   let site: Site
   let [host, outside] = [] as Machine[]
 
@@ -73,8 +73,8 @@ describe.skipIf(lacks(...SITE_NEEDS, '/usr/bin/redis-server'))('a Compose projec
     outside = await site.plug('outside', 'program')
     await mkdir(join(site.box.dir, 'redis'))
     await type(`cd ${join(site.box.dir, 'redis')}\n${BUILD_REDIS}`)
-  }, 120_000)
-  afterAll(() => site?.close(), 120_000)
+  })
+  afterAll(() => site?.close())
 
   const visit = () => outside.get(`http://${host.address}:8080/cgi-bin/visits`)
 

@@ -13,7 +13,7 @@ const ECHO = { network: 'private', services: { echo: { port: 7 } }, checks: [{ t
 const KILL_PROGRAMS = `pkill -KILL --ns $$ --nslist net -f '^busybox httpd'`
 const PATIENTLY = { ...SOON, timeout: 90_000 }
 
-describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { timeout: 240_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', () => {
   let site: Site
   let [a, b, c] = [] as Machine[]
 
@@ -99,8 +99,8 @@ describe.skipIf(lacks(...SITE_NEEDS))('the private network under faults', { time
       ip route add default dev vpn table 51820
       sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv4.conf.all.src_valid_mark=1`)
     await allSeeAlive([a, b, c].map(({ daemon }) => daemon))
-  }, 300_000)
-  afterAll(() => site?.close(), 120_000)
+  })
+  afterAll(() => site?.close())
 
   test('a route that the range would hide is named before anything changes', async () => {
     a.sh('ip route add 10.0.0.0/8 via 192.0.2.254')

@@ -37,7 +37,7 @@ engine=$(PATH=\${PATH#*:} command -v "\${0##*/}")
 case $* in run*-late-*) "$engine" "$@"; code=$?; sleep 8; exit $code ;; esac
 exec "$engine" "$@"`
 
-describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run options', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run options', () => {
   let site: Site
   const machines = {} as Record<string, Machine>
   let lookups: Files
@@ -68,8 +68,8 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     const musl = join(site.box.dir, 'musl')
     execFileSync('musl-gcc', ['-static', '-xc', '-o', musl, '-'], { input: LOOKUP })
     lookups = { ...hostProgram('/usr/bin/getent'), 'bin/musl': readFileSync(musl) }
-  }, 300_000)
-  afterAll(() => site?.close(), 120_000)
+  })
+  afterAll(() => site?.close())
 
   describe.each(['podman', 'docker'])('under %s', engine => {
     const other = engine === 'podman' ? 'docker' : 'podman'
@@ -80,7 +80,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'musl-gcc', 'dnsmasq'))('run optio
     beforeAll(async () => {
       expectExit(await deploy('db', { aliases }, { ...answering(5432, 'rows'), hosts: [other] }), 0)
       expectExit(await deploy('client', {}, { files: lookups }), 0)
-    }, 300_000)
+    })
 
     test('the plain options reach the main container and a one-off command', async () => {
       const facts = `echo facts $(pwd) $(busybox hostname) $(id -G) $(ulimit -Sn):$(ulimit -Hn) $(cat /proc/sys/net/core/somaxconn) \

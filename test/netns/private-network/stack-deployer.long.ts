@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { formatKeyFile, generateKeyPair, type Info } from '../../../protocol/index.ts'
 import { TOKEN } from '../../process/deploy/deployer-fleet.ts'
@@ -13,8 +13,6 @@ import { busyboxImage, tarOf } from '../../support/containers.ts'
 import { runFleetctl } from '../../support/fleetctl.ts'
 import { lacks } from '../../support/needs.ts'
 import { type Machine, SITE_NEEDS, Site } from './site.ts'
-
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 180_000 })
 
 describe.skipIf(lacks(...SITE_NEEDS))('a deployer key for a stack', () => {
   const key = generateKeyPair()

@@ -24,5 +24,4 @@ test.skipIf(lacks(...NAMESPACES))(
       await fleet.close()
     }
   },
-  240_000,
 )

@@ -16,7 +16,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
 
   beforeAll(async () => {
     fleet = await rolloutFleet(here.length)
-  }, 180_000)
+  })
   afterAll(() => fleet?.close())
 
   const judged = (replacements: number, least?: number): void => {
@@ -48,7 +48,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await fleet.done(0)
     // Expect only one update at a time: two hosts may be down at once, and the lost host counts as one.
     judged(here.length, 1)
-  }, 240_000)
+  })
 
   test('a host that dies during its update holds its permit until it is written off', async () => {
     const holding = fleet.nextHolder(await loose())
@@ -63,7 +63,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await fleet.verb(0, 'resume')
     expect((await fleet.done(0)).permits).toEqual([])
     judged(here.length)
-  }, 240_000)
+  })
 
   test('a host that is frozen mid-update while its rollout is aborted catches up with the next rollout', async () => {
     const holding = fleet.nextHolder(here.filter(index => index !== 0))
@@ -89,7 +89,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     )
     expect(caughtUp).toMatchObject({ failed: 0, image: { version: image } })
     judged(here.length)
-  }, 240_000)
+  })
 
   test('resumes a rollout after all voters are killed and restarted', async () => {
     const holder = fleet.nextHolder(here)
@@ -103,7 +103,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
     await Promise.all(voters.map(index => fleet.powerOn(index)))
     expect(await fleet.done(0)).toMatchObject({ ok: here.length, failed: 0 })
     judged(here.length)
-  }, 240_000)
+  })
 
   test('a wiped voter rejoins with a new node ID, and its old ID is removed from the voters', async () => {
     const victim = (await fleet.voters(0)).find(index => index !== 0)!
@@ -133,5 +133,5 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under host failures (nine hosts,
       return voters.length === 5 && !voters.includes(before as NodeId)
     })
     judged(here.length - 1)
-  }, 240_000)
+  })
 })

@@ -16,7 +16,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
 
   beforeAll(async () => {
     fleet = await rolloutFleet(ALL.length)
-  }, 180_000)
+  })
   afterAll(() => fleet?.close())
 
   /** Starts a rollout and waits for the first host to drain. */
@@ -38,7 +38,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
     fleet.cut([0, 1, 2, 3], [4, 5, 6])
     await passed(15)
     await judged()
-  }, 240_000)
+  })
 
   test('completes a rollout despite a flapping 4/3 partition', async () => {
     await inTheMiddle()
@@ -49,7 +49,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
       await passed(2)
     }
     await judged()
-  }, 240_000)
+  })
 
   test('completes a rollout despite asymmetric partitions', async () => {
     await inTheMiddle()
@@ -60,7 +60,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
     for (const index of [0, 1]) fleet.hosts[index]!.deafTo(...[2, 3, 4, 5, 6].map(addressOf))
     await passed(8)
     await judged()
-  }, 240_000)
+  })
 
   test('accepts one of two plans submitted concurrently and rejects the other with 409', async () => {
     const images = [await fleet.image(0), await fleet.image(0)]
@@ -84,7 +84,7 @@ describe.skipIf(lacks(...NAMESPACES))('rollouts under network faults (seven host
     const refused = answers.find(({ status }) => status === 409)!
     expect(refused.body).toMatch(/generation \d+ (of app is active|is not newer)/)
     await judged()
-  }, 240_000)
+  })
 })
 
 function submit(socketPath: string, body: string): Promise<{ status: number; body: string }> {

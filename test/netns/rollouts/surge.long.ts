@@ -89,7 +89,7 @@ afterAll(async () => {
   await cloud?.close()
   await box?.close()
   world?.close()
-}, 60_000)
+})
 
 test.skipIf(skip)(
   'replaces all three hosts without ever having fewer than three in service',

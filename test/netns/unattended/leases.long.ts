@@ -41,7 +41,7 @@ const untilHealthy = (daemon: Daemon): Promise<boolean> =>
     WAIT,
   )
 
-describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...NAMESPACES, 'busybox'))('FLEET_ADDRESS and DHCP leases', () => {
   let world: World
   let box: Sandbox
   let lan: Lan

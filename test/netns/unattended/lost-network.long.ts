@@ -12,7 +12,7 @@ const isVerifyingV2 = machine => machine.log().split('fetching shop:v2').slice(1
 const firstToVerifyV2 = live =>
   eventually('a host to verify v2', () => live.find(isVerifyingV2), { seconds: 60, everyMs: 20 })
 
-describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a rollout', { timeout: 300_000 }, () => {
+describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('network loss during a rollout', () => {
   test.each([
     ['pass', 'true', "the host's checks pass, but its peers did not confirm its health within 20 s"],
     ['need the network', NEEDS_NETWORK, 'the host was cut off from its peers'],

@@ -52,7 +52,6 @@ describe.skipIf(lacks(...NAMESPACES))('two sites behind NAT', () => {
       await allSeeAlive(daemons, 120)
       await expectNoAlarm(daemons)
     },
-    300_000,
   )
 
   test('a deploy survives a relay failure and sends at most 1.5 image copies over each uplink', async () => {

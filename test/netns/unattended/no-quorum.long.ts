@@ -5,7 +5,6 @@ import { lanFleet, POLL } from './lan-fleet.ts'
 
 test.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))(
   'without a quorum, commands list the voters and report whether the rollout continues',
-  { timeout: 300_000 },
   async () => {
     const { live, release, allServe, ledger } = await lanFleet(3)
     const [here, ...others] = live

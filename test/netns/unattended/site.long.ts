@@ -104,5 +104,5 @@ describe.skipIf(lacks(...NAMESPACES, 'curl'))('a site with its own group', () =>
     expect((await site.ctl('members', '--status', 'failed')).stdout).toContain('hq1')
     await site.json('force-leave', 'hq1')
     expect(await status()).toContain('fleetctl ledger recover hq --lost hq1')
-  }, 300_000)
+  })
 })

@@ -1,6 +1,6 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { AlertKind } from '../../../protocol/index.ts'
 import type { Receiver } from '../../daemon/alerts/receivers.ts'
 import { CADDY, selfSigned } from '../../netns/domains/support.ts'
@@ -13,7 +13,6 @@ import { SOON } from '../placement/support.ts'
 import { addReceiver, admittedFleet, changesAt, expectNoRepeats, untilChange } from './fleet.ts'
 
 // Every kind of trouble that leaves the hosts up. It all begins at once and ends at once, since an alert takes its time.
-vi.setConfig({ testTimeout: 240_000 })
 
 const PASSWORD = 'correct-horse-battery'
 const HOSTILE = '@everyone <!channel> <https://example.com|here> [here](https://example.com) **bold** & more'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { NotifyTargetView } from '../../../protocol/index.ts'
 import type { Receiver } from '../../daemon/alerts/receivers.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -10,7 +10,6 @@ import { appView, SOON } from '../placement/support.ts'
 import { addReceiver, admittedFleet, changesAt, expectNoRepeats, untilChange } from './fleet.ts'
 
 // The tests follow one another: the first sender dies, then a second host, and then both return.
-vi.setConfig({ testTimeout: 180_000 })
 
 let box: Sandbox
 /** In the order in which they report and send. */

@@ -1,14 +1,12 @@
 // Commands that roll out an app's own release again, after the app or its host has changed.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { succeeds } from '../data/support.ts'
 import { webFleet } from '../deploy/fleet.ts'
 import { appView } from '../placement/support.ts'
 import { deployOf, gate, POLL, running, startsOf } from './support.ts'
-
-vi.setConfig({ testTimeout: 150_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

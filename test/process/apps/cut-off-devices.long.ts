@@ -9,8 +9,6 @@ import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './
 // Tests rollouts with `coordination: local` that fail on a device while it cannot reach its group's only voter
 // (invariant I12).
 
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
-
 const DEADLINE_MS = 8_000
 
 let box: Sandbox

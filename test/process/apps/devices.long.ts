@@ -8,8 +8,6 @@ import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './
 
 // Tests several apps with `coordination: local`, on one device that is online and another that stays offline.
 
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
-
 let box: Sandbox
 let shore: Daemon
 let device: Daemon

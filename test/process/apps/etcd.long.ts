@@ -47,5 +47,4 @@ test.skipIf(lacks('etcd'))(
     expectExit(await release('v2', PATIENT), 0)
     await expect.poll(() => kv(2, 'range', { key: entry.key }), POLL).toMatchObject({ kvs: [entry] })
   },
-  240_000,
 )

@@ -3,7 +3,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, POLL } from './support.ts'
 
-test('rollout status reports that the plan of an unfinished rollout has expired', { timeout: 240_000 }, async () => {
+test('rollout status reports that the plan of an unfinished rollout has expired', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const [host] = await webFleet(box, 2)

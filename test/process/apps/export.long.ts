@@ -1,14 +1,12 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import type { RolloutHistory } from '../../../protocol/index.ts'
 import { type Daemon, sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, IMPATIENT, PATIENT, untilAlive } from '../deploy/fleet.ts'
 import { deployOf, POLL, running } from './support.ts'
 
 // Tests deploys to offline devices, with and without --export.
-
-vi.setConfig({ testTimeout: 300_000 })
 
 /** Starts the operator's host (`shore`), and one host in group web for each node class in `classes`. */
 async function fleet(...classes: string[]) {

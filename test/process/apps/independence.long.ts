@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView, LedgerView, RolloutStatusView } from '../../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { getJson } from '../../support/http.ts'
@@ -9,8 +9,6 @@ import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './
 
 // Tests several apps on five hosts. The drain test must run first, because a drain has to respect the budget of every
 // deployed app, including apps that other tests leave behind.
-
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
 const AT_ONCE = { strategy: 'at-once' }
 const THREE_HOSTS = { hosts: ['n0', 'n1', 'n2'] }

@@ -2,14 +2,12 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, test, vi } from 'vitest'
+import { afterAll, beforeAll, test } from 'vitest'
 import type { JobView } from '../../../protocol/index.ts'
 import { isRunning } from '../../compat/support.ts'
 import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

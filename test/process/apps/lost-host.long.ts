@@ -31,4 +31,4 @@ test('deploy reports an unknown outcome if the host running preDeploy dies', asy
   await hosts[2]!.restart()
   await expect.poll(async () => (await hosts[0].ctl('jobs', 'shop')).stdout, POLL).toMatch(/preDeploy .* succeeded/)
   expect((await hosts[0].ctl('ps', 'shop')).stdout).toMatch(/n2 +.*v1/)
-}, 240_000)
+})

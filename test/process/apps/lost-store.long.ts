@@ -5,9 +5,7 @@ import { sandbox } from '../../support/daemons.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, POLL } from './support.ts'
 
-test("a drift scan fetches the running image again if the host's image store was deleted", {
-  timeout: 240_000,
-}, async () => {
+test("a drift scan fetches the running image again if the host's image store was deleted", async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   let [peer, victim] = await webFleet(box, 2)

@@ -33,7 +33,7 @@ test('rollback finds the earlier release after 30 deploys of other apps', async 
   // v0 is no longer in either slot, so rollback must find it in the app's history.
   await ctl('rollback', 'shop', '--to', 'v0')
   await expect.poll(() => running([host], 'shop')).toEqual(['v0'])
-}, 300_000)
+})
 
 test("can purge an undeployed app's data even after the ledger has dropped the app", async () => {
   for (let at = 0; at < 10; at++) {
@@ -44,7 +44,7 @@ test("can purge an undeployed app's data even after the ledger has dropped the a
   expect(startsOf(host, 'trial-0')).toHaveLength(1)
   await ctl('undeploy', 'trial-0', '--purge')
   expect(startsOf(host, 'trial-0')).toEqual([])
-}, 300_000)
+})
 
 test('a group accepts a 257th app name once the first 256 apps are undeployed', async () => {
   const limit = pLimit(3)

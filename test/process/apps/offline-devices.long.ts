@@ -8,7 +8,6 @@ import { deployOf, POLL, running } from './support.ts'
 
 test.concurrent.for(['SIGTERM', 'SIGKILL'] as const)(
   'after %s and a restart, the only online host still lists an offline device unless it was revoked',
-  { timeout: 240_000 },
   async (signal, { expect, onTestFinished }) => {
     const box = await sandbox()
     onTestFinished(() => box.close())

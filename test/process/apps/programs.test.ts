@@ -1,11 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { freePort } from '../../support/ports.ts'
 import { bodyAt, deploy, expectExit, httpCheck, IMPATIENT, PATIENT, writeFiles } from '../deploy/fleet.ts'
-
-vi.setConfig({ testTimeout: 240_000 })
 
 let box: Sandbox
 let host: Daemon

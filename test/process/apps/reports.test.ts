@@ -1,11 +1,9 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { fetchFrom } from '../../support/http.ts'
 import { expectExit, IMPATIENT, writeFiles } from '../deploy/fleet.ts'
 import { deployOf, POLL, running } from './support.ts'
-
-vi.setConfig({ testTimeout: 120_000 })
 
 let box: Sandbox
 let host: Daemon

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer, text } from 'node:stream/consumers'
-import { afterAll, beforeAll, test, vi } from 'vitest'
+import { afterAll, beforeAll, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { runSession } from '../../../cli/apps/jobs/session.ts'
 import { createContext } from '../../../cli/context.ts'
@@ -23,8 +23,6 @@ import { openPty } from '../../support/pty.ts'
 import { type DeployerFleet, deployerFleet } from '../deploy/deployer-fleet.ts'
 import { deploy, expectExit, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const SECRET = 'hunter2hunter2'
 let box: Sandbox

@@ -4,7 +4,7 @@ import { eventually } from '../../support/wait.ts'
 import { expectExit, webFleet } from '../deploy/fleet.ts'
 import { deployOf, startsOf } from './support.ts'
 
-test('a deploy succeeds right after a device of another group stops answering', { timeout: 240_000 }, async () => {
+test('a deploy succeeds right after a device of another group stops answering', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const hosts = [{}, { group: 'staging' }, { group: 'ships', class: 'intermittent' }]
@@ -18,7 +18,7 @@ test('a deploy succeeds right after a device of another group stops answering', 
   expect(startsOf(web, 'shop').map(({ version }) => version)).toEqual(['v1', 'v2'])
 })
 
-test('a device that does not answer is not counted as healthy', { timeout: 240_000 }, async () => {
+test('a device that does not answer is not counted as healthy', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const [web, ship] = await webFleet(box, 2, index => (index === 0 ? {} : { class: 'intermittent' }))

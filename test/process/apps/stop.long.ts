@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { formatKeyFile, generateKeyPair } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -9,8 +9,6 @@ import { deployScript, holdersOfNewest, processesOf, RARELY, succeeds, takeSnaps
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 import { appView } from '../placement/support.ts'
 import { deployOf, POLL, running } from './support.ts'
-
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

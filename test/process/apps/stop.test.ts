@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { FULL } from '../../support/full.ts'
@@ -9,8 +9,6 @@ import { freePort } from '../../support/ports.ts'
 import { dataOf, succeeds } from '../data/support.ts'
 import { deploy, expectExit, PATIENT, untilAlive, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { POLL, running, startsOf } from './support.ts'
-
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 120_000 })
 
 // The tests follow the same apps, in order.
 let box: Sandbox

@@ -1,13 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { RolloutStatusView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { getJson } from '../../support/http.ts'
 import { expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { deployOf, POLL, running } from './support.ts'
-
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

@@ -59,7 +59,7 @@ beforeAll(async () => {
       layers.filter(({ health, state }) => health === 'passing' && state !== 'verifying'),
     )
   await vi.waitFor(async () => expect(await passing()).toHaveLength(15), POLL)
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 const tooWide = (text: string): string[] => text.split('\n').filter(line => line.length > 100)

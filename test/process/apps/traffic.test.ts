@@ -1,11 +1,9 @@
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { scrape, total } from '../../../bench/fleet/counters.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { deployOf, POLL } from './support.ts'
-
-vi.setConfig({ testTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: Daemon[]
@@ -19,7 +17,7 @@ beforeAll(async () => {
   const deployed = await hosts[4]!.ctl(...deployOf(box, 'shop', 'v1', { rollout: { maxUnavailable: 3 } }))
   expectExit(deployed, 0)
   output = deployed.stdout + deployed.stderr
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const sumOver = async (daemons: Daemon[], series: string) =>

@@ -1,14 +1,12 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { isRunning } from '../../compat/support.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, IMPATIENT, untilAlive, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { deployOf, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
-
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

@@ -10,8 +10,6 @@ import { deployOf, POLL, type ReleaseOptions, running } from './support.ts'
 // Tests rollouts with `coordination: local` on a device that joins while offline, so no plan lists it by name. Each
 // test depends on the state left by the previous test.
 
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
-
 let box: Sandbox
 let shore: Daemon
 let listed: Daemon

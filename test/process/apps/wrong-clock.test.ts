@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { shiftedClock } from '../../support/shifted-clock.ts'
 import { eventually } from '../../support/wait.ts'
@@ -8,7 +8,6 @@ import { deploy, expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 // The wrong clock is that of the first voter, which also proposes for the others. It runs the job of one app, and a host
 // that does not vote runs that of another. The tests run in order.
 
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 180_000 })
 const HOUR = 3_600_000
 
 let box: Sandbox

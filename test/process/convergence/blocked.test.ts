@@ -4,15 +4,13 @@ import { eventually } from '../../support/wait.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { type Group, startGroup } from './group.ts'
 
-const LONG = { timeout: 90_000 }
-
 let box: Sandbox
 let group: Group
 beforeAll(async () => {
   box = await sandbox()
   group = await startGroup(box, 3)
   await group.roll('v1', '--strategy', 'at-once')
-}, 60_000)
+})
 afterAll(() => box.close())
 
 /** Runs the command that the rollout status suggests for the first host that blocks the rollout. */
@@ -21,7 +19,7 @@ async function runRemedy(): Promise<void> {
   expectExit(await group.ctl(...blocked!.hosts[0]!.remedy.replace(/.*fleetctl /, '').split(' ')), 0)
 }
 
-test('suggests a working fix when a drained host uses up the budget and blocks a rollout', LONG, async () => {
+test('suggests a working fix when a drained host uses up the budget and blocks a rollout', async () => {
   await group.drain('n2')
   const rollout = group.ctl(...group.startArgs('v2'))
   await rollout.prints('the budget of 1 is used up: n2 is drained')
@@ -29,7 +27,7 @@ test('suggests a working fix when a drained host uses up the budget and blocks a
   expectExit(await rollout, 0)
 })
 
-test('reports a dead host that blocks the rollout, and suggests a command to unblock it', LONG, async () => {
+test('reports a dead host that blocks the rollout, and suggests a command to unblock it', async () => {
   group.hosts[2]!.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')
   const named = /the budget of 1 is used up: n2 is down \(.*fleetctl force-leave n2\)/

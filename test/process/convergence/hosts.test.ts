@@ -6,18 +6,16 @@ import { type Group, startGroup } from './group.ts'
 
 // Each test depends on the state left by the previous test.
 
-const LONG = { timeout: 90_000 }
-
 let box: Sandbox
 let group: Group
 beforeAll(async () => {
   box = await sandbox()
   group = await startGroup(box, 2)
   await group.roll('v1', '--strategy', 'at-once')
-}, 60_000)
+})
 afterAll(() => box.close())
 
-test('updates an unhealthy host before a healthy one if only one host may be down at a time', LONG, async () => {
+test('updates an unhealthy host before a healthy one if only one host may be down at a time', async () => {
   await group.breakCheck('n1')
   const seen = disruptions(group.hosts)
   seen.forget()
@@ -25,14 +23,14 @@ test('updates an unhealthy host before a healthy one if only one host may be dow
   expect(seen.list().map(({ name }) => name)).toEqual(['n1', 'n0'])
 })
 
-test('undo also reverts a host that was added after the rollout', LONG, async () => {
+test('undo also reverts a host that was added after the rollout', async () => {
   await group.add()
   await group.untilRunning('v2', 'v2', 'v2')
   expectExit(await group.ctl('rollout', 'undo'), 0)
   await group.untilRunning('v1', 'v1', 'v1')
 })
 
-test('a host that was down during a rollout takes a permit and updates on restart', LONG, async () => {
+test('a host that was down during a rollout takes a permit and updates on restart', async () => {
   const off = group.hosts[2]!
   off.kill('SIGKILL')
   await group.untilMember('n2', ({ status }) => status === 'failed')
@@ -42,7 +40,7 @@ test('a host that was down during a rollout takes a permit and updates on restar
   expect(disruptions([group.hosts[2]]).list()).toEqual([expect.objectContaining({ token: expect.any(Number) })])
 })
 
-test('a host that joins mid-rollout runs the old image, and gets the new one once the rollout ends', LONG, async () => {
+test('a host that joins mid-rollout runs the old image, and gets the new one once the rollout ends', async () => {
   await group.roll('v2', '--max-unavailable', '2', '--analysis', '1h', '--detach')
   await group.add()
   await group.untilRunning('v2', 'v2', 'v2', 'v3')

@@ -35,4 +35,4 @@ test("leaving while drained or updating frees a host's permit, and a host that r
   await expect.poll(holders, poll).toEqual(['n2 drain'])
   expectExit(await group.ctl('node', 'undrain', 'n2'), 0)
   await group.untilMember('n2', ({ layers }) => layers[0]?.version === 'shop:v2')
-}, 120_000)
+})

@@ -7,15 +7,13 @@ import { type Group, startGroup } from './group.ts'
 // Tests how doctor, status and divergence report hosts that do not run the target image. Each test depends on the state
 // left by the previous test.
 
-const LONG = { timeout: 120_000 }
-
 let box: Sandbox
 let group: Group
 beforeAll(async () => {
   box = await sandbox()
   group = await startGroup(box, 3)
   await group.roll('v1', '--strategy', 'at-once')
-}, 60_000)
+})
 afterAll(() => box.close())
 
 interface Diagnosis {
@@ -37,7 +35,7 @@ async function untilPrinted(text: string, ...args: string[]): Promise<void> {
   await eventually(`${args.join(' ')} to say "${text}"`, isPrinted, { seconds: 45, seen: () => seen })
 }
 
-test("doctor does not flag hosts outside the rollout's selector", LONG, async () => {
+test("doctor does not flag hosts outside the rollout's selector", async () => {
   await group.roll('v2', '--select', 'place=0')
   expect(await targetsCheck()).toEqual({ findings: [], pending: [] })
   expectExit(await group.ctl('divergence'), 0)
@@ -45,7 +43,7 @@ test("doctor does not flag hosts outside the rollout's selector", LONG, async ()
   await group.roll('v2')
 })
 
-test("doctor warns about a canary's differing image only after the rollout is aborted", LONG, async () => {
+test("doctor warns about a canary's differing image only after the rollout is aborted", async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
   await group.untilPhase('soaking')
   await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
@@ -61,7 +59,7 @@ test("doctor warns about a canary's differing image only after the rollout is ab
   await untilPrinted('targets: every live member runs its target', 'doctor')
 })
 
-test('rollout status reports a host that dies mid-rollout as passed over, not as failed', LONG, async () => {
+test('rollout status reports a host that dies mid-rollout as passed over, not as failed', async () => {
   await group.roll('v3', '--canary', '1', '--soak', '1h', '--max-unavailable', '2', '--deadline', '8s', '--detach')
   await group.untilPhase('soaking')
   group.hosts[2]!.kill('SIGKILL')
@@ -71,7 +69,7 @@ test('rollout status reports a host that dies mid-rollout as passed over, not as
   expect(stdout).toContain('done: shop:v3 on 2 of 3, 0 failed, 0 pending, 1 passed over')
 })
 
-test('reports both an outdated host and the unhealthy host that blocks its update', LONG, async () => {
+test('reports both an outdated host and the unhealthy host that blocks its update', async () => {
   await group.breakCheck('n0')
   await group.breakCheck('n1')
   group.hosts[2] = await group.hosts[2]!.restart()

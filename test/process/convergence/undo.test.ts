@@ -6,17 +6,15 @@ import { type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { type Group, startGroup } from './group.ts'
 
-const LONG = { timeout: 90_000 }
-
 let box: Sandbox
 let group: Group
 beforeAll(async () => {
   box = await sandbox()
   group = await startGroup(box, 2)
-}, 60_000)
+})
 afterAll(() => box.close())
 
-test('rejects undo if every earlier rollout used the same image', LONG, async () => {
+test('rejects undo if every earlier rollout used the same image', async () => {
   await group.roll('v1')
   await group.roll('v1')
   const undo = await group.ctl('rollout', 'undo')
@@ -24,7 +22,7 @@ test('rejects undo if every earlier rollout used the same image', LONG, async ()
   expect(undo.stderr).toContain('it redeployed the same image (shop:v1), and there is no previous image')
 })
 
-test('fleetctl rollout undo returns to v1 after two rollouts of v2', LONG, async () => {
+test('fleetctl rollout undo returns to v1 after two rollouts of v2', async () => {
   await group.roll('v2')
   await group.roll('v2')
   await expect(sendUndoOrder(4)).rejects.toThrow(

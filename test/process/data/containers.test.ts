@@ -18,7 +18,6 @@ while :; do n=$((n + 1)); for file in a z; do echo $n >/state/new; busybox mv /s
 for (const kind of FULL ? ENGINE_KINDS : (["podman's socket", 'docker'] as const))
   describe.skipIf(lacks('restic', ...(kind.startsWith('podman') ? PODMAN_NEEDS : DOCKER_NEEDS)))(
     `snapshots under ${kind}`,
-    { timeout: 180_000 },
     () => {
       const host = useEngineHost(kind)
       const ctl = (...args: string[]) => succeeds(host.daemon(), ...args)

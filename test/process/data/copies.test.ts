@@ -23,7 +23,7 @@ const SECRET_TEXT = 'the combination is 1-2-3-4-5'
 const WRITE = `[ -e notes ] || echo "${SECRET_TEXT} on $FLEET_NODE_NAME" > notes`
 
 // n0 to n2 have restic, and n3 has not. The tests follow one app, in order.
-describe.skipIf(lacks('restic'))('copies of snapshots on other hosts', { timeout: 120_000 }, () => {
+describe.skipIf(lacks('restic'))('copies of snapshots on other hosts', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   beforeAll(async () => {
@@ -37,7 +37,7 @@ describe.skipIf(lacks('restic'))('copies of snapshots on other hosts', { timeout
       zone: index === 2 ? 'b' : 'a',
       ...(index === 3 && { within: ['env', `PATH=${bin}`] }),
     }))
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)

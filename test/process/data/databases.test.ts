@@ -33,7 +33,7 @@ describe.skipIf(lacks('restic', 'sqlite3', PGBENCH))('snapshots of databases', {
     expectExit(await db.deploy({ placement, data: RARELY }, '--version', 'v1'), 0)
     await db.fill()
     await sql('create extension amcheck')
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)

@@ -8,7 +8,6 @@ import { holdersOfNewest, RARELY, succeeds, takeSnapshot } from './support.ts'
 
 test.skipIf(lacks('restic'))(
   'after a rollback to a release without snapshots, an app waits for its host instead of failing over to an old one',
-  { timeout: 180_000 },
   async () => {
     const box = await sandbox()
     const hosts = await webFleet(box, 3)

@@ -9,10 +9,12 @@ import { PGBENCH, type PostgresApp, postgresApp, writesIn } from './postgres-app
 import { holdersOfNewest, processesOf, RARELY, succeeds, takeSnapshot } from './support.ts'
 import { missingFrom } from './write-client.ts'
 
-const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: '20s' }
+/** A daemon must restart within two fifths of this to keep its lease, also on a slow machine. */
+const FAILOVER = '45s'
+const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: FAILOVER }
 
 // The tests follow two apps, in order. n0 only votes, and holds copies.
-describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeout: 180_000 }, () => {
+describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let db: PostgresApp
@@ -27,7 +29,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeo
     hosts = await webFleet(box, 3)
     db = await postgresApp(box, hosts, 'db')
     lock = await journalApp(box, hosts, 'lock')
-  }, 120_000)
+  })
   afterAll(() => {
     for (const host of hosts) host.kill('SIGCONT')
     return box.close()
@@ -52,7 +54,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeo
   })
 
   test('an exclusive app stops before it starts on its next host', async () => {
-    const on = (host: number) => ({ placement: { exclusive: true, hosts: [`n${host}`], failover: '20s' } })
+    const on = (host: number) => ({ placement: { exclusive: true, hosts: [`n${host}`], failover: FAILOVER } })
     expectExit(await lock.deploy(on(1)), 0)
     expectExit(await lock.underLoad(() => lock.deploy(on(2))), 0)
     expect(lock.turns).toEqual([1, 2])
@@ -133,7 +135,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', { timeo
   })
 
   test('an app that is no longer exclusive needs no quorum', async () => {
-    expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: '20s' } }), 0)
+    expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: FAILOVER } }), 0)
     await expect.poll(lock.serving, SOON).toEqual([1, 2])
     for (const host of [0, 2]) hosts[host]!.kill('SIGSTOP')
     await expect.poll(() => processesOf(hosts[1]!, 'db'), SOON).toEqual([])

@@ -37,7 +37,7 @@ const RESTORE_STEPS = [
   'starting the app',
 ]
 
-describe.skipIf(lacks(...NEEDS))('faults during snapshots and restores', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(...NEEDS))('faults during snapshots and restores', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let db: PostgresApp
@@ -57,7 +57,7 @@ describe.skipIf(lacks(...NEEDS))('faults during snapshots and restores', { timeo
     await db.fill()
     // Many files make each step last long enough to be hit.
     await sh('cd "$1"; mkdir many; cd many; seq 4000 | xargs touch', inData(''))
-  }, 120_000)
+  })
   aroundEach(run => db.underLoad(run))
   afterEach(() => {
     for (const host of [1, 2]) rmSync(join(diskOf(host), 'filler'), { force: true })

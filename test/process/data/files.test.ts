@@ -25,14 +25,14 @@ echo "holes: $(( $(stat -c %b sparse) < 1024 )) $(( $(stat -c %b zeros) < 1024 )
 
 type Member = tar.Headers & { readonly text?: string }
 
-describe.skipIf(lacks('root', 'restic', 'setfacl', 'setfattr'))('restores and tars', { timeout: 120_000 }, () => {
+describe.skipIf(lacks('root', 'restic', 'setfacl', 'setfattr'))('restores and tars', () => {
   let box: Sandbox
   let host: Daemon
   beforeAll(async () => {
     box = await sandbox()
     ;[host] = await webFleet(box, 1)
     expectExit(await deployScript(box, host, 'files', 'echo started >> starts', { host: 'n0', data: RARELY }), 0)
-  }, 60_000)
+  })
   afterAll(() => box.close())
 
   const inData = (...below: string[]) => dataOf(host, 'files', ...below)

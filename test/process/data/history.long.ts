@@ -11,13 +11,13 @@ import { dataOf, deployScript, RARELY, sh, snapshotsOf, succeeds, takeSnapshot }
 const START = '[ -e rows ] || printf empty > rows'
 const FAILS_OVER = { replicas: 1, hosts: ['n1', 'n2'], failover: '10s' }
 
-describe.skipIf(lacks('restic'))("the history of an app's data", { timeout: 120_000 }, () => {
+describe.skipIf(lacks('restic'))("the history of an app's data", () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   beforeAll(async () => {
     box = await sandbox()
     hosts = await webFleet(box, 3)
-  }, 60_000)
+  })
   afterAll(() => box.close())
 
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)

@@ -14,7 +14,7 @@ import { dataOf, fillDisk, processesOf, sh, succeeds } from './support.ts'
 
 const DISK_MIB = 400
 
-describe.skipIf(lacks(PGBENCH, ...MOUNTS))('faults during a move', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(PGBENCH, ...MOUNTS))('faults during a move', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let app: PostgresApp
@@ -35,7 +35,7 @@ describe.skipIf(lacks(PGBENCH, ...MOUNTS))('faults during a move', { timeout: 18
     await app.fill()
     await sh('cd "$1"; mkdir many; cd many; seq 1000 | xargs touch', dataOf(hosts[1]!, 'app'))
     await eventually('the data to be known', async () => (await appView(hosts[0], 'app')).data)
-  }, 120_000)
+  })
   afterEach(() => {
     for (const host of [1, 2])
       for (const path of ['filler', 'data/.aside']) rmSync(join(diskOf(host), path), { recursive: true, force: true })

@@ -17,7 +17,7 @@ const SAVES_ON_EXIT = `trap 'echo saved > state; exit' TERM; sleep 3600 & wait`
 const DESCRIBE = `cd "$1/odd"; find . -printf '%p %y %m %U:%G %n %T@ %l\\n' | LC_ALL=C sort | cat -v; cksum random; [ "$(du -k sparse | cut -f1)" -lt 1000 ]`
 
 // The tests follow one app, in order.
-describe('moving an app with its data', { timeout: 120_000 }, () => {
+describe('moving an app with its data', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let app: JournalApp
@@ -31,7 +31,7 @@ describe('moving an app with its data', { timeout: 120_000 }, () => {
     hosts = await webFleet(box, 4)
     app = await journalApp(box, hosts, 'notes')
     expectExit(await app.deploy({ placement: { hosts: ['n1'] } }), 0)
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   test('move loses no write, and keeps the old copy aside', async () => {

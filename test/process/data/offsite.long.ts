@@ -15,7 +15,6 @@ const SECRETS = 'RESTIC_PASSWORD=a-long-password\nAWS_ACCESS_KEY_ID=backup\nAWS_
 
 test.skipIf(lacks('restic', 'rclone', PGBENCH))(
   'when all hosts are lost, a new fleet restores PostgreSQL from S3, and so does restic alone',
-  { timeout: 300_000 },
   async () => {
     const [storage, port] = [await sandbox(), await freePort()]
     onTestFinished(storage.close)

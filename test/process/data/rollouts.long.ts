@@ -22,13 +22,13 @@ import {
 
 const START = '[ -e rows ] || echo first > rows'
 
-describe.skipIf(lacks('restic'))('rollouts and data', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('restic'))('rollouts and data', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   beforeAll(async () => {
     box = await sandbox()
     hosts = await webFleet(box, 3, index => ({ group: index === 2 ? 'staging' : 'web' }))
-  }, 60_000)
+  })
   afterAll(() => box.close())
 
   const ctl = (...args: string[]) => succeeds(hosts[0], ...args)

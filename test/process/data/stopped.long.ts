@@ -7,7 +7,7 @@ import { expectExit } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
 import { RARELY, snapshotsOf, succeeds, takeSnapshot } from './support.ts'
 
-describe.skipIf(lacks('restic', ...PODMAN_NEEDS))('the data of a stopped container', { timeout: 180_000 }, () => {
+describe.skipIf(lacks('restic', ...PODMAN_NEEDS))('the data of a stopped container', () => {
   const host = useEngineHost('podman')
   const ctl = (...args: string[]) => succeeds(host.daemon(), ...args)
   const script = 'echo started >>/state/log'

@@ -41,26 +41,20 @@ async function build(compose: string, files: Options['files'], shell: NodeJS.Pro
   return /[0-9a-f]{64}/.exec(source)![0]
 }
 
-test.skipIf(lacks(...DOCKER_NEEDS))(
-  'Docker builds an inline Dockerfile with its labels',
-  { timeout: 120_000 },
-  async () => {
-    const docker = await startDocker()
-    onTestFinished(() => docker.close(), 60_000)
-    const compose = web(
-      'build: { dockerfile_inline: "FROM scratch\\nCOPY note /", labels: [team=shop], no_cache: true }',
-    )
-    const id = await build(compose, { note: 'a' }, { ...docker.env, FLEETCTL_ENGINE: 'docker' })
-    expect(await docker.run('inspect', '--format={{.Config.Labels.team}}', id)).toBe('shop')
-  },
-)
+test.skipIf(lacks(...DOCKER_NEEDS))('Docker builds an inline Dockerfile with its labels', async () => {
+  const docker = await startDocker()
+  onTestFinished(() => docker.close())
+  const compose = web('build: { dockerfile_inline: "FROM scratch\\nCOPY note /", labels: [team=shop], no_cache: true }')
+  const id = await build(compose, { note: 'a' }, { ...docker.env, FLEETCTL_ENGINE: 'docker' })
+  expect(await docker.run('inspect', '--format={{.Config.Labels.team}}', id)).toBe('shop')
+})
 
-describe.skipIf(lacks(...PODMAN_NEEDS))('a build with podman', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...PODMAN_NEEDS))('a build with podman', () => {
   let cleanUp: () => Promise<void>
   beforeAll(async () => {
     cleanUp = await privatePodman({ hasNetwork: false })
   })
-  afterAll(() => cleanUp?.(), 60_000)
+  afterAll(() => cleanUp?.())
 
   test('gets its inline Dockerfile, arguments, contexts, secrets and labels', async () => {
     const files = { busybox: readFileSync(BUSYBOX), '../lib/note': 'b', '../secret': 'c', '.env': 'GREETING=a' }

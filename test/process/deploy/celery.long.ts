@@ -37,23 +37,19 @@ const CELERY = '/usr/bin/python3 -m celery -A tasks worker -c 1 --without-mingle
 test.skipIf(lacks('/usr/bin/redis-server', '/usr/lib/python3/dist-packages/celery')).each([
   ['lets Celery finish its task, also behind a shell', undefined, true],
   ['with killMode all ends the task', 'all', false],
-])(
-  'a restart %s',
-  async (_, killMode, isFinished) => {
-    const box = await sandbox()
-    onTestFinished(() => box.close())
-    const host = await box.start({ name: 'n0', init: true, group: 'web' })
-    const port = await freePort()
-    const redis = { command: `redis-server --bind 127.0.0.1 --port ${port} --save ''`, checks: [{ tcp: `${port}` }] }
-    expectExit(await deploy(host, writeFiles(join(box.dir, 'redis'), { a: '' }), { name: 'redis', run: redis }), 0)
-    const source = writeFiles(join(box.dir, 'worker'), { 'src/tasks.py': tasks(port) })
-    const run = { command: `cd src && ${CELERY}`, stopTimeout: '40s', killMode }
-    expectExit(await deploy(host, source, { name: 'worker', run }), 0)
-    const has = (file: string): boolean => existsSync(join(host.dir, 'data/worker', file))
-    await eventually('the task to begin', () => has('begun'), { seconds: 90 })
+])('a restart %s', async (_, killMode, isFinished) => {
+  const box = await sandbox()
+  onTestFinished(() => box.close())
+  const host = await box.start({ name: 'n0', init: true, group: 'web' })
+  const port = await freePort()
+  const redis = { command: `redis-server --bind 127.0.0.1 --port ${port} --save ''`, checks: [{ tcp: `${port}` }] }
+  expectExit(await deploy(host, writeFiles(join(box.dir, 'redis'), { a: '' }), { name: 'redis', run: redis }), 0)
+  const source = writeFiles(join(box.dir, 'worker'), { 'src/tasks.py': tasks(port) })
+  const run = { command: `cd src && ${CELERY}`, stopTimeout: '40s', killMode }
+  expectExit(await deploy(host, source, { name: 'worker', run }), 0)
+  const has = (file: string): boolean => existsSync(join(host.dir, 'data/worker', file))
+  await eventually('the task to begin', () => has('begun'), { seconds: 90 })
 
-    expectExit(await host.ctl('restart', 'worker'), 0)
-    expect(has('finished')).toBe(isFinished)
-  },
-  240_000,
-)
+  expectExit(await host.ctl('restart', 'worker'), 0)
+  expect(has('finished')).toBe(isFinished)
+})

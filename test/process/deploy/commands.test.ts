@@ -24,7 +24,6 @@ require('node:http')
   .createServer((request, response) => response.end(request.url === '/pid' ? String(process.pid) : process.env.TEXT))
   .listen(process.env.PORT, process.env.FLEET_ADDRESS)
 `
-const LONG = { timeout: 120_000 }
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]
@@ -57,7 +56,7 @@ async function appNamed(name: string) {
 
 const generation = async () => (await hosts[0].json<{ generation: number }>('rollout', 'status')).generation
 
-test('an env-only change creates a release that transfers no content and can be rolled back', LONG, async () => {
+test('an env-only change creates a release that transfers no content and can be rolled back', async () => {
   const app = await appNamed('env')
   const first = await app.deploy('one on ${FLEET_NODE_NAME} as ${FLEET_TAG_ROLE}', {}, '--version', 'v1')
   expectExit(first, 0)
@@ -94,7 +93,7 @@ test('an env-only change creates a release that transfers no content and can be 
   expect(await app.status()).toMatchObject({ target: { version: 'env:v2' }, onTarget: 2, healthy: 2 })
 })
 
-test('a failed deploy prints its cause once and confirms that the previous release is healthy', LONG, async () => {
+test('a failed deploy prints its cause once and confirms that the previous release is healthy', async () => {
   const app = await appNamed('reported')
   expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
   // Use a longer deadline, because the same deadline applies to the previous release becoming healthy again.
@@ -105,7 +104,7 @@ test('a failed deploy prints its cause once and confirms that the previous relea
   expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
 })
 
-test('scaling down does not restart the remaining replica', LONG, async () => {
+test('scaling down does not restart the remaining replica', async () => {
   const app = await appNamed('scaled')
   expectExit(await app.deploy('up'), 0)
   const pid = await bodyAt(0, app.port, '/pid')
@@ -125,7 +124,7 @@ test('scaling down does not restart the remaining replica', LONG, async () => {
   expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
 })
 
-test('deploy, status and doctor warn that an app still runs on a host excluded by rollout.select', LONG, async () => {
+test('deploy, status and doctor warn that an app still runs on a host excluded by rollout.select', async () => {
   const app = await appNamed('narrowed')
   expectExit(await app.deploy('up'), 0)
   const warning = /narrowed still runs on n1.*"placement"/s
@@ -133,7 +132,7 @@ test('deploy, status and doctor warn that an app still runs on a host excluded b
   for (const command of ['status', 'doctor']) expect((await hosts[0].ctl(command)).stdout).toMatch(warning)
 })
 
-test("restart replaces the app's process on every host, or on one host with --node", LONG, async () => {
+test("restart replaces the app's process on every host, or on one host with --node", async () => {
   const app = await appNamed('restarted')
   expectExit(await app.deploy('up'), 0)
   const first = await app.answers('/pid')
@@ -144,7 +143,7 @@ test("restart replaces the app's process on every host, or on one host with --no
   expect((await app.answers('/pid')).filter(pid => second.includes(pid))).toEqual([])
 })
 
-test('rollback undoes a rollout that is in progress', LONG, async () => {
+test('rollback undoes a rollout that is in progress', async () => {
   const app = await appNamed('undone')
   expectExit(await app.deploy('old'), 0)
   expectExit(await app.deploy('new', { rollout: { ...PATIENT, canary: 1, soak: '1h' } }, '--detach'), 0)
@@ -153,7 +152,7 @@ test('rollback undoes a rollout that is in progress', LONG, async () => {
   expect(await app.answers()).toEqual(['old', 'old'])
 })
 
-test('undeploy stops an app and keeps its data until it is purged', LONG, async () => {
+test('undeploy stops an app and keeps its data until it is purged', async () => {
   const app = await appNamed('removed')
   const run = { command: 'echo start >> $FLEET_DATA/starts; exec node server.js' }
   const starts = join(hosts[1]!.dir, 'data/removed/starts')
@@ -170,7 +169,7 @@ test('undeploy stops an app and keeps its data until it is purged', LONG, async 
   await eventually('its data to be deleted', () => !existsSync(starts))
 })
 
-test('stops an app whose first release crash-loops, without blocking other apps', LONG, async () => {
+test('stops an app whose first release crash-loops, without blocking other apps', async () => {
   const crashing = await appNamed('crashing')
   // Use a longer deadline, because the undeploy at the end of this test inherits it.
   const rollout = { ...IMPATIENT, deadline: '6s' }
@@ -190,7 +189,7 @@ test('stops an app whose first release crash-loops, without blocking other apps'
   expectExit(await hosts[0].ctl('undeploy', 'crashing'), 0)
 })
 
-test('a release whose drain hook is broken can be replaced with --force', LONG, async () => {
+test('a release whose drain hook is broken can be replaced with --force', async () => {
   const app = await appNamed('hooked')
   expectExit(await app.deploy('one', { run: { hooks: { drain: 'exit 1' } } }), 0)
   expectExit(await app.deploy('two', {}, '--force'), 0)
@@ -199,7 +198,6 @@ test('a release whose drain hook is broken can be replaced with --force', LONG, 
 
 test.skipIf(lacks('root'))(
   "runs programs and checks as nobody, without access to the daemon's files or environment",
-  LONG,
   async () => {
     const app = await appNamed('confined')
     writeFiles(app.directory, { 'tls.key': 'private' })
@@ -248,7 +246,7 @@ test.skipIf(lacks('root')).each([
   expect(await state()).toEqual(before)
 })
 
-test('a host that joins later runs the releases that select it', LONG, async () => {
+test('a host that joins later runs the releases that select it', async () => {
   const everywhere = await appNamed('everywhere')
   const selected = await appNamed('selected')
   expectExit(await everywhere.deploy('all'), 0)

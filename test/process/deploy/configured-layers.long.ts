@@ -11,7 +11,6 @@ import { bodyAt, deploy, expectExit, httpCheck, writeFiles } from './fleet.ts'
 // Tests layers that are defined in a host's own configuration rather than by a release.
 
 const SERVER = `require('node:http').createServer((_, response) => response.end(process.env.TEXT)).listen(process.env.PORT, '127.0.0.1')`
-const LONG = { timeout: 120_000 }
 
 let box: Sandbox
 let port: number
@@ -56,27 +55,21 @@ async function running(TEXT: string) {
 
 const divergence = async (host: Daemon) => (await host.ctl('divergence')).stdout
 
-test(
-  "fleetctl divergence reports a layer's edited env setting until a rollout or restart applies it",
-  LONG,
-  async () => {
-    let host = await (await running('one')).restart({ layers: layers('two') })
-    expect(await bodyAt(0, port)).toBe('one')
-    await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
-    expect((await host.ctl('status')).stdout).toContain(
-      'app on a: its configured run settings differ from those in use',
-    )
-    expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }), 0)
-    expect(await bodyAt(0, port)).toBe('two')
-    await eventually('it to be in line', async () => !(await divergence(host)).includes('fleetctl restart app'))
+test("fleetctl divergence reports a layer's edited env setting until a rollout or restart applies it", async () => {
+  let host = await (await running('one')).restart({ layers: layers('two') })
+  expect(await bodyAt(0, port)).toBe('one')
+  await eventually('it to be diverged', async () => (await divergence(host)).includes('fleetctl restart app'))
+  expect((await host.ctl('status')).stdout).toContain('app on a: its configured run settings differ from those in use')
+  expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }), 0)
+  expect(await bodyAt(0, port)).toBe('two')
+  await eventually('it to be in line', async () => !(await divergence(host)).includes('fleetctl restart app'))
 
-    host = await host.restart({ layers: layers('three') })
-    expectExit(await host.ctl('restart', 'app'), 0)
-    expect(await bodyAt(0, port)).toBe('three')
-  },
-)
+  host = await host.restart({ layers: layers('three') })
+  expectExit(await host.ctl('restart', 'app'), 0)
+  expect(await bodyAt(0, port)).toBe('three')
+})
 
-test('a rollback restores the previous command along with the previous image', LONG, async () => {
+test('a rollback restores the previous command along with the previous image', async () => {
   const host = await (await running('one')).restart({ layers: layers('two', { command: ['node', 'v2.js'] }) })
   const failed = await rollOut(host, 'v2', { 'v2.js': 'console.log("v2 is broken"); process.exit(1)' }, '3s')
   expectExit(failed, 3)
@@ -84,7 +77,7 @@ test('a rollback restores the previous command along with the previous image', L
   await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
 })
 
-test('a restart with broken settings reverts to the previous settings', LONG, async () => {
+test('a restart with broken settings reverts to the previous settings', async () => {
   const host = await (await running('one')).restart({ layers: layers('two', { command: ['node', 'typo.js'] }) })
   expectExit(await host.ctl('restart', 'app', '--deadline', '3s'), 3)
   await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
@@ -94,36 +87,28 @@ test('a restart with broken settings reverts to the previous settings', LONG, as
   expect(await bodyAt(0, port)).toBe('two')
 })
 
-test(
-  "a layer whose command never worked starts without a new rollout once the host's config is fixed",
-  LONG,
-  async () => {
-    const host = await box.start({ name: 'a', init: true, layers: layers('one', { command: ['node', 'typo.js'] }) })
-    expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }, '1s'), 4)
-    await host.restart({ layers: layers('one') })
-    await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
-  },
-)
+test("a layer whose command never worked starts without a new rollout once the host's config is fixed", async () => {
+  const host = await box.start({ name: 'a', init: true, layers: layers('one', { command: ['node', 'typo.js'] }) })
+  expectExit(await rollOut(host, 'v1', { 'v1.js': SERVER }, '1s'), 4)
+  await host.restart({ layers: layers('one') })
+  await eventually('v1 to answer', async () => (await bodyAt(0, port)) === 'one')
+})
 
-test(
-  "a layer in the host's configuration overrides a release's run settings, and deploy warns of this",
-  LONG,
-  async () => {
-    const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
-    const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
-    const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
-    expect(await deploy(host, directory, { ...file, preDeploy: 'true' })).toMatchObject({
-      code: 5,
-      stderr: expect.stringContaining("so it cannot run the release's preDeploy"),
-    })
-    const result = await deploy(host, directory, file)
-    expectExit(result, 0)
-    expect(result.stderr).toContain(
-      "a: layer app is defined in the host's configuration, which overrides the release's run settings",
-    )
-    expect(await bodyAt(0, port)).toBe('of the host')
-  },
-)
+test("a layer in the host's configuration overrides a release's run settings, and deploy warns of this", async () => {
+  const host = await box.start({ name: 'a', init: true, layers: layers('of the host') })
+  const directory = writeFiles(join(box.dir, 'shop'), { 'v1.js': SERVER, 'package.json': '{}' })
+  const file = { name: 'shop', layer: 'app', run: { command: 'exit 1' } }
+  expect(await deploy(host, directory, { ...file, preDeploy: 'true' })).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining("so it cannot run the release's preDeploy"),
+  })
+  const result = await deploy(host, directory, file)
+  expectExit(result, 0)
+  expect(result.stderr).toContain(
+    "a: layer app is defined in the host's configuration, which overrides the release's run settings",
+  )
+  expect(await bodyAt(0, port)).toBe('of the host')
+})
 
 const nginx = () => ({
   files: {
@@ -139,7 +124,7 @@ const nginx = () => ({
   }),
 })
 
-test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx workers can read the image's files", LONG, async () => {
+test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx workers can read the image's files", async () => {
   const host = await box.start({ name: 'a', init: true, layers: nginx().layers })
   expectExit(await rollOut(host, 'v1', nginx().files), 0)
   expect(await bodyAt(0, port)).toBe('from the slot')
@@ -148,7 +133,6 @@ test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx workers can read
 
 test.skipIf(lacks('root', 'nginx', 'setpriv'))(
   'under an unprivileged daemon, nginx can write to the paths in drift.ignore',
-  LONG,
   async () => {
     const uid = Number(execFileSync('id', ['-u', 'nobody'], { encoding: 'utf8' }))
     const founder = await box.start({ name: 'founder', init: true, group: 'ops' })

@@ -10,7 +10,6 @@ import { eventually } from '../../support/wait.ts'
 import { bodyAt, deploy, expectExit, httpCheck, PATIENT, untilAlive, webFleet } from './fleet.ts'
 
 const { busyboxImage, PODMAN_NEEDS, privatePodman, run, startRegistry, tarOf, writeFiles } = containers
-const TIMEOUT_MS = 180_000
 const DOOMED = { minHealthy: '300ms', deadline: '8s' }
 
 /** A web server script that runs as a user defined in the image, and logs each start to a volume. */
@@ -31,7 +30,7 @@ const runOn = (port: number) => ({
 
 const isSkipped = lacks('root', ...PODMAN_NEEDS, 'skopeo', 'docker-registry')
 
-describe.skipIf(isSkipped)('container deploys', { timeout: TIMEOUT_MS }, () => {
+describe.skipIf(isSkipped)('container deploys', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let closePodman: () => Promise<void>

@@ -80,7 +80,7 @@ beforeAll(async () => {
   expect(await deploy('billing', OUTPUT, 'exit 1')).not.toBe(0)
   shop = await targetOf('shop')
   billing = await targetOf('billing')
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 async function planOf(change: Partial<Plan>): Promise<Plan> {
@@ -301,7 +301,7 @@ test('a deployer can list and use only its own secrets', async () => {
   const abort = signed(ORDER, { ...web, generation: 4, verb: 'abort', reason: '' }).body.statement
   const image = await deploy('granted', own!.version, { abort })
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
-}, 120_000)
+})
 
 test("a deployer's release that enters another app's stack is refused before any host sees it", async () => {
   expect((await daemon.ctl('deploy', writeApp(join(box.dir, 'shop-db'), 'shop-db', 'hello'))).code).toBe(0)
@@ -344,4 +344,4 @@ test('a deployer key removed from the policy loses access, but new hosts still g
     while ((await watch.next()).done !== true);
   }
   await expect(readOn()).rejects.toEqual(refusal('unauthorized', /removed from the policy/))
-}, 120_000)
+})

@@ -21,7 +21,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     checkout = mkdtempSync(join(tmpdir(), 'fleetd-runner-'))
     fleet = await deployerFleet(box, ['web', 'web'])
     writeApp(join(box.dir, 'app'), 'shop', 'decoy on the daemon side')
-  }, 120_000)
+  })
   afterAll(async () => {
     await box?.close()
     rmSync(checkout, { recursive: true, force: true })
@@ -66,7 +66,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     writeApp(checkout, 'shop', 'first from the runner')
     await succeeds('deploy', '--version', '1')
     await runsEverywhere('shop:1')
-  }, 120_000)
+  })
 
   test('a CI runner can read the logs of the app that it deployed', async () => {
     const logs = await succeeds('logs', 'shop')
@@ -80,7 +80,7 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
     await runsEverywhere('shop:2')
     await succeeds('rollback', 'shop')
     await runsEverywhere('shop:1')
-  }, 120_000)
+  })
 
   test.each([
     [['invite'], /is not an operator/],
@@ -111,5 +111,5 @@ describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a
   test('a deployer key can restart and undeploy its own app', async () => {
     await succeeds('restart', 'shop', '--node', 'n1')
     await succeeds('undeploy', 'shop')
-  }, 120_000)
+  })
 })

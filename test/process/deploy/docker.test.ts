@@ -6,7 +6,7 @@ import { testTcpChecks, testUsage } from './engine-cases.ts'
 import { useEngineHost } from './engine-host.ts'
 import { expectExit } from './fleet.ts'
 
-describe.skipIf(lacks(...DOCKER_NEEDS))('Docker with userns-remap', { timeout: 180_000 }, () => {
+describe.skipIf(lacks(...DOCKER_NEEDS))('Docker with userns-remap', () => {
   const host = useEngineHost('docker with userns-remap')
   testTcpChecks(host)
   testUsage(host)

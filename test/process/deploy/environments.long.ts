@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { chmodSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { APP_DATA } from '../../../daemon/base/state/index.ts'
 import { type AppView, formatKeyFile, type ImageView } from '../../../protocol/index.ts'
@@ -10,7 +10,6 @@ import { type DeployerFleet, deployerFleet } from './deployer-fleet.ts'
 import { deploy, expectExit, PATIENT, writeFiles } from './fleet.ts'
 
 // Tests one staging host and one production host (group web). Each test depends on the state left by the previous test.
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const [STAGING, PRODUCTION] = [0, 1]
 

@@ -1,6 +1,6 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, test, vi } from 'vitest'
+import { afterAll, beforeAll, test } from 'vitest'
 import type { RolloutStatusView } from '../../../protocol/index.ts'
 import { type CtlRun, type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { getJson } from '../../support/http.ts'
@@ -8,8 +8,6 @@ import { eventually } from '../../support/wait.ts'
 import { deploy, expectExit, PATIENT, webFleet, writeFiles } from './fleet.ts'
 
 // Tests what `fleetctl deploy` prints about a release that fails. Each test has an app of its own.
-
-vi.setConfig({ testTimeout: 300_000 })
 
 const GOOD = { run: { command: 'echo good start; trap "echo good stop; exit" TERM; sleep 3600 & wait' } }
 const AT_ONCE = { ...PATIENT, strategy: 'at-once' }

@@ -24,8 +24,6 @@ import { lacks } from '../../support/needs.ts'
 import { ENGINE_KINDS, useEngineHost } from './engine-host.ts'
 import { deploy, expectExit, untilAlive, writeFiles } from './fleet.ts'
 
-const OPTIONS = { timeout: 300_000 }
-
 async function shellIn(daemon: Daemon, app: string, script: string): Promise<string> {
   const result = await daemon.ctl('run', app, '--', 'sh', '-ec', script)
   expectExit(result, 0)
@@ -37,7 +35,7 @@ const filesWith = async (text: string, ...directories: string[]): Promise<string
     .split('\n')
     .filter(Boolean)
 
-describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('files under %s', OPTIONS, kind => {
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('files under %s', kind => {
   const host = useEngineHost(kind)
   const ctl = (...args: string[]) => host.daemon().ctl(...args)
   const sh = (app: string, script: string) => shellIn(host.daemon(), app, script)
@@ -168,14 +166,14 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(ENGINE_KINDS)('fil
   })
 })
 
-describe.skipIf(lacks(...SITE_NEEDS)).each(['podman', 'docker'] as const)('shared volumes under %s', OPTIONS, kind => {
+describe.skipIf(lacks(...SITE_NEEDS)).each(['podman', 'docker'] as const)('shared volumes under %s', kind => {
   let site: Site
   let machine: Machine
   beforeAll(async () => {
     site = await Site.create()
     machine = await site.join(await site.plug('host', kind))
-  }, 120_000)
-  afterAll(() => site.close(), 120_000)
+  })
+  afterAll(() => site.close())
   const ctl = (...args: string[]) => machine.daemon.ctl(...args)
   const sh = (app: string, script: string) => shellIn(machine.daemon, app, script)
   const inData = (path: string): string => join(machine.daemon.dir, 'data', path)
@@ -240,12 +238,12 @@ describe.skipIf(lacks(...SITE_NEEDS)).each(['podman', 'docker'] as const)('share
   })
 })
 
-describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image', OPTIONS, () => {
+describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image', () => {
   test.each(['podman', 'docker'] as const)('is loaded into %s once for all releases that have it', async name => {
     const docker = name === 'docker' ? await startDocker() : undefined
     for (const [variable, value] of Object.entries(docker?.env ?? {})) vi.stubEnv(variable, value)
     const close = docker?.close ?? (await privatePodman({ hasNetwork: false }))
-    onTestFinished(() => close().finally(() => vi.unstubAllEnvs()), 120_000)
+    onTestFinished(() => close().finally(() => vi.unstubAllEnvs()))
     const [dir, files, engine] = [workspace(), await busyboxImage({}, {}), { name } as Engine]
     const ensure = (app: string, slot: string) =>
       new EngineImages(app, dir, join(dir, app), pino({ level: 'silent' })).ensure(
@@ -271,7 +269,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS))('an image', OPTIONS, ()
       current!.kill('SIGKILL')
       await close()
       await box.close()
-    }, 120_000)
+    })
     await untilAlive(old!, 2)
     const dir = writeFiles(join(box.dir, 'app'), { conf: 'passed on\n' })
     await writeLayout(dir, { 'image.tar': await tarOf(await busyboxImage({}, { StopSignal: 'SIGKILL' })) })

@@ -50,7 +50,6 @@ function startLoad(port: number) {
 
 test.skipIf(lacks('root', 'haproxy'))(
   'behind HAProxy, three hosts are upgraded and rolled back without a failed request',
-  { timeout: 300_000 },
   async () => {
     const box = await sandbox()
     onTestFinished(() => box.close())

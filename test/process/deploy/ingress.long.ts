@@ -39,7 +39,7 @@ server.listen(PORT, FLEET_ADDRESS)
 process.on('SIGTERM', () => server.close())
 `
 
-describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress', { timeout: 300_000 }, () => {
+describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress', () => {
   let box: Sandbox
   let first: Daemon
   let pebble: Awaited<ReturnType<typeof startPebble>>
@@ -89,7 +89,7 @@ describe.skipIf(lacks('root', 'caddy', 'pebble', 'openssl'))('examples/ingress',
     ingressFor = domain => copyIngress(join(box.dir, 'ingress'), { DOMAIN: domain, ...settings })
     expectExit(await release('v1'), 0)
     expectExit(await first.ctl('deploy', ingressFor(DOMAIN)), 0)
-  }, 300_000)
+  })
   afterAll(async () => {
     agent?.destroy()
     pebble?.stop()

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createContext } from '../../../cli/context.ts'
 import { submitPlan } from '../../../cli/rollouts/approval.ts'
 import { signOrder } from '../../../cli/rollouts/order.ts'
@@ -23,8 +23,6 @@ import { deployOf, POLL, running } from '../apps/support.ts'
 import { expectExit, untilAlive } from './fleet.ts'
 
 // The group's only host is a device. `shore` is its voter, and `office` has to forward what it is asked to write.
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let shore: Daemon

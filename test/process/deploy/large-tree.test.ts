@@ -13,7 +13,7 @@ beforeAll(async () => {
   box = await sandbox()
   builder = (await box.fleet(2, index => ({ group: index === 0 ? 'ops' : 'web' })))[0]!
   await untilAlive(builder, 2)
-}, 90_000)
+})
 afterAll(() => box?.close())
 
 /** Creates an app large enough that reading, uploading and unpacking overlap. Its health check verifies every byte. */
@@ -38,4 +38,4 @@ test('deploy uploads a large source directory, but uploads nothing with --dry-ru
   const other = largeApp('blog')
   expectExit(await deploy(builder, other.directory, other.file), 0)
   expect(packs()).not.toEqual([])
-}, 120_000)
+})

@@ -17,7 +17,7 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT, '127.0.0.1', () => console.log('started ' + version))
 `
 
-describe('fleetctl logs', { timeout: 90_000 }, () => {
+describe('fleetctl logs', () => {
   let box: Sandbox
   /** n0 and n1 run the app behind a wrapper that uses setsid. n2 is in another group. */
   let daemons: Daemon[]
@@ -53,7 +53,7 @@ describe('fleetctl logs', { timeout: 90_000 }, () => {
       return members.filter(({ status }) => status === 'alive').length === 3
     })
     await rollOut('v1')
-  }, 120_000)
+  })
   afterAll(async () => {
     follower?.kill('SIGKILL')
     await box.close()

@@ -5,7 +5,7 @@ import { lacks } from '../../support/needs.ts'
 import { testCheckProcesses, testFailedStart, testImageVolumes, testShellCommands, testUsage } from './engine-cases.ts'
 import { useEngineHost } from './engine-host.ts'
 
-describe.skipIf(lacks(...PODMAN_NEEDS))("podman's socket", { timeout: 180_000 }, () => {
+describe.skipIf(lacks(...PODMAN_NEEDS))("podman's socket", () => {
   const host = useEngineHost("podman's socket")
   testImageVolumes(host)
   testShellCommands(host, ['chain'])

@@ -15,7 +15,7 @@ trap 'exit 0' TERM
 cat /proc/sys/kernel/random/uuid > /www/index.html
 httpd -f -p 8080 -h /www & wait`
 
-describe.skipIf(lacks('root', ...PODMAN_NEEDS))('a container that hangs', { timeout: 180_000 }, () => {
+describe.skipIf(lacks('root', ...PODMAN_NEEDS))('a container that hangs', () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let closePodman: () => Promise<void>

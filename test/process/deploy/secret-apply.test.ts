@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, request as forward } from 'node:http'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
 import { type Daemon, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { FULL } from '../../support/full.ts'
@@ -12,8 +12,6 @@ import { POLL } from '../apps/support.ts'
 import { dataOf, processesOf } from '../data/support.ts'
 import { expectExit, PATIENT, untilAlive } from './fleet.ts'
 import { outputOf, programApp, refusalOf } from './stack-support.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 // The tests follow the same apps, in order. fleetctl talks to a daemon outside their group.
 let box: Sandbox

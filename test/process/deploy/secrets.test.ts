@@ -21,7 +21,6 @@ import { apiAnswers, filesOf, heldByStrangers, type Places, placesWith, processL
 // These tests share one fleet and run in order. The app runs on the hosts tagged role=app.
 
 const VALUES = ['first', 'second'].map(name => `${name}-${randomBytes(12).toString('hex')}`) as [string, string]
-const SLOW = { timeout: 120_000 }
 const SERVER = `
 const { GREETING, TOKEN, PORT, FLEET_ADDRESS } = process.env
 if (GREETING === 'broken') {
@@ -90,10 +89,10 @@ beforeAll(async () => {
     box.start({ name: 'claimer', join: await invite(founder), group: 'web' }),
   ])
   for (const daemon of [outsider, founder]) await untilAlive(daemon, 4)
-}, 120_000)
+})
 afterAll(() => box.close())
 
-test('rejects a release until its secret is set, then passes the secret to the app', SLOW, async () => {
+test('rejects a release until its secret is set, then passes the secret to the app', async () => {
   expect((await run(release('hello'), 1)).stderr).toContain('group web has no secret TOKEN')
   const { stdout } = await setToken(outsider, VALUES[0])
   expect(stdout).toContain('stored on founder, invited\n')
@@ -102,14 +101,14 @@ test('rejects a release until its secret is set, then passes the secret to the a
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })
 
-test('a change that affects only environment variables can be rolled out and rolled back', SLOW, async () => {
+test('a change that affects only environment variables can be rolled out and rolled back', async () => {
   await run(release('hi'))
   expect(await answers()).toEqual(both(`hi ${VALUES[0]}`))
   await run(outsider.ctl('rollback', 'shop'))
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })
 
-test('a new secret value rolls out and rolls back', SLOW, async () => {
+test('a new secret value rolls out and rolls back', async () => {
   await setToken(claimer, VALUES[1])
   await run(release('hello'))
   expect(await answers()).toEqual(both(`hello ${VALUES[1]}`))
@@ -122,7 +121,7 @@ test('a secret that the current release uses cannot be removed', async () => {
   expect(stderr).toContain('used by the current release of shop')
 })
 
-test('leaks no secret value, even after a broken release prints one', SLOW, async () => {
+test('leaks no secret value, even after a broken release prints one', async () => {
   expect((await run(release('broken', LONG_ENOUGH_TO_FAIL), 3)).stderr).toContain('cannot log in with [redacted]')
   await eventually('the old release', async () => (await answers()).every(each => each === `hello ${VALUES[0]}`))
   const digests = await eventually('evidence of the failure', async () => {
@@ -153,7 +152,7 @@ test('leaks no secret value, even after a broken release prints one', SLOW, asyn
   expect(heldByStrangers(VALUES, [outsider, claimer])).toEqual([])
 })
 
-test('drift evidence omits a file that contains a secret', SLOW, async () => {
+test('drift evidence omits a file that contains a secret', async () => {
   const slot = realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`)
   chmodSync(slot, 0o755)
   writeFiles(slot, { 'generated.conf': `token = ${VALUES[0]}` })
@@ -168,7 +167,7 @@ test('drift evidence omits a file that contains a secret', SLOW, async () => {
   await eventually('the repair', async () => realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`) !== slot)
 })
 
-test('a new host gets the release and all secret versions without operator action', SLOW, async () => {
+test('a new host gets the release and all secret versions without operator action', async () => {
   late = await box.start({ name: 'late', join: await invite(founder, '--group', 'web'), ...(await appHost(2)) })
   await eventually('the new host to serve', async () => (await bodyAt(2, port)) === `hello ${VALUES[0]}`, {
     seconds: 90,
@@ -177,7 +176,7 @@ test('a new host gets the release and all secret versions without operator actio
   expect(heldByStrangers(VALUES, [outsider, claimer])).toEqual([])
 })
 
-test('a host starts the program with its secret while no peer is reachable', SLOW, async () => {
+test('a host starts the program with its secret while no peer is reachable', async () => {
   for (const daemon of [founder, invited, outsider, claimer, late]) {
     daemon.kill('SIGKILL')
     await daemon.exited()
@@ -189,20 +188,16 @@ test('a host starts the program with its secret while no peer is reachable', SLO
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test(
-  'the leak check in these tests catches a faulty daemon that sends secrets to an unverified member',
-  SLOW,
-  async () => {
-    const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
-    await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
-    const faulty = await sandbox()
-    try {
-      const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
-      await untilAlive(holder, 2)
-      await setToken(holder, VALUES[0])
-      expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
-    } finally {
-      await faulty.close()
-    }
-  },
-)
+test('the leak check in these tests catches a faulty daemon that sends secrets to an unverified member', async () => {
+  const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
+  await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
+  const faulty = await sandbox()
+  try {
+    const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
+    await untilAlive(holder, 2)
+    await setToken(holder, VALUES[0])
+    expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
+  } finally {
+    await faulty.close()
+  }
+})

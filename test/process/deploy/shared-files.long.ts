@@ -9,7 +9,6 @@ const RUN = { command: 'echo written >> var/log; exec sleep 600', writable: ['va
 
 test.skipIf(lacks('root'))(
   'writing to a file that two releases share does not corrupt the release kept for rollback',
-  { timeout: 120_000 },
   async () => {
     const box = await sandbox()
     onTestFinished(() => box.close())

@@ -67,7 +67,7 @@ function usersOf(app: string): string[] {
   return [...new Set(execFileSync('/bin/sh', ['-c', script, slots], { encoding: 'utf8' }).trim().split('\n'))]
 }
 
-test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", async () => {
   const port = await goesThroughItsLife('nginx', {
     complaint: 'unknown directive "no_such_thing"',
     build(directory, version, port) {
@@ -91,7 +91,6 @@ test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", { timeout
 
 test.skipIf(lacks('root', 'redis-server', 'redis-cli'))(
   'Redis keeps its keys across an upgrade and a rollback',
-  { timeout: 120_000 },
   async () => {
     const redis = (host: number, port: number, ...command: string[]) =>
       execFileSync('redis-cli', ['-h', addressOf(host), '-p', String(port), ...command], { encoding: 'utf8' }).trim()
@@ -112,37 +111,33 @@ test.skipIf(lacks('root', 'redis-server', 'redis-cli'))(
   },
 )
 
-test.skipIf(lacks('root', '/usr/bin/python3'))(
-  'a Python app in a venv uses its compiled bytecode',
-  { timeout: 120_000 },
-  async () => {
-    await goesThroughItsLife('python', {
-      complaint: "No module named 'no_such_thing'",
-      build(directory, version, port) {
-        if (!existsSync(join(directory, 'venv'))) sh(directory, '/usr/bin/python3 -m venv --without-pip venv')
-        const packages = sh(directory, 'echo venv/lib/*/site-packages').trim()
-        writeFiles(directory, {
-          [`${packages}/shop.py`]: version === 'broken' ? 'import no_such_thing' : `VERSION = b"${version}"`,
-          'app.py': `import os, shop
+test.skipIf(lacks('root', '/usr/bin/python3'))('a Python app in a venv uses its compiled bytecode', async () => {
+  await goesThroughItsLife('python', {
+    complaint: "No module named 'no_such_thing'",
+    build(directory, version, port) {
+      if (!existsSync(join(directory, 'venv'))) sh(directory, '/usr/bin/python3 -m venv --without-pip venv')
+      const packages = sh(directory, 'echo venv/lib/*/site-packages').trim()
+      writeFiles(directory, {
+        [`${packages}/shop.py`]: version === 'broken' ? 'import no_such_thing' : `VERSION = b"${version}"`,
+        'app.py': `import os, shop
 from wsgiref.simple_server import make_server
 def app(environ, start):
     start("200 OK", [])
     return [shop.VERSION]
 make_server(os.environ["FLEET_ADDRESS"], ${port}, app).serve_forever()
 `,
-        })
-        sh(directory, 'venv/bin/python -m compileall -fq .')
-        // With -v, Python logs whether each module's cached bytecode is up to date.
-        return { run: { command: `venv/bin/python ${version === 'v1' ? '-v' : ''} app.py`, checks: [httpCheck(port)] } }
-      },
-      afterFirst() {
-        const output = readFileSync(join(hosts[0].dir, 'layers/python/app.log'), 'utf8')
-        expect(output).toMatch(/shop\.cpython-\d+\.pyc matches/)
-        expect(output).not.toContain("bytecode is stale for 'shop'")
-      },
-    })
-  },
-)
+      })
+      sh(directory, 'venv/bin/python -m compileall -fq .')
+      // With -v, Python logs whether each module's cached bytecode is up to date.
+      return { run: { command: `venv/bin/python ${version === 'v1' ? '-v' : ''} app.py`, checks: [httpCheck(port)] } }
+    },
+    afterFirst() {
+      const output = readFileSync(join(hosts[0].dir, 'layers/python/app.log'), 'utf8')
+      expect(output).toMatch(/shop\.cpython-\d+\.pyc matches/)
+      expect(output).not.toContain("bytecode is stale for 'shop'")
+    },
+  })
+})
 
 /** Copies an npm package and its dependencies from this checkout, in the layout of `npm install`. */
 function install(name: string, into: string, from = resolve(import.meta.dirname, '../../..')): void {
@@ -156,7 +151,7 @@ function install(name: string, into: string, from = resolve(import.meta.dirname,
   for (const each of Object.keys(dependencies)) install(each, into, source)
 }
 
-test('an Express app runs with its node_modules', { timeout: 180_000 }, async () => {
+test('an Express app runs with its node_modules', async () => {
   await goesThroughItsLife('express', {
     complaint: 'check http',
     build(directory, version, port) {
@@ -171,26 +166,22 @@ test('an Express app runs with its node_modules', { timeout: 180_000 }, async ()
   })
 })
 
-test.skipIf(lacks('root', '/usr/bin/busybox'))(
-  'deploys an app whose source is a single busybox binary',
-  { timeout: 120_000 },
-  async () => {
-    await goesThroughItsLife('busybox', {
-      complaint: 'applet not found',
-      build(_directory, version, port) {
-        const serve = `echo ${version} > $FLEET_DATA/index.html; exec ./busybox httpd -f -p $FLEET_ADDRESS:${port} -h $FLEET_DATA`
-        const command = version === 'broken' ? './busybox no-such-thing' : serve
-        return { source: '/usr/bin/busybox', run: { command, checks: [httpCheck(port)] } }
-      },
-    })
-    expect(usersOf('busybox')).toEqual(['nobody'])
-  },
-)
+test.skipIf(lacks('root', '/usr/bin/busybox'))('deploys an app whose source is a single busybox binary', async () => {
+  await goesThroughItsLife('busybox', {
+    complaint: 'applet not found',
+    build(_directory, version, port) {
+      const serve = `echo ${version} > $FLEET_DATA/index.html; exec ./busybox httpd -f -p $FLEET_ADDRESS:${port} -h $FLEET_DATA`
+      const command = version === 'broken' ? './busybox no-such-thing' : serve
+      return { source: '/usr/bin/busybox', run: { command, checks: [httpCheck(port)] } }
+    },
+  })
+  expect(usersOf('busybox')).toEqual(['nobody'])
+})
 
 test.skipIf(lacks('root', '/usr/bin/busybox', 'zip')).each([
   ['site.tar.gz', 'tar -czf ../site.tar.gz .'],
   ['site.zip', 'zip -qr ../site.zip .'],
-])('unpacks and runs a release from the archive %s', { timeout: 120_000 }, async (source, pack) => {
+])('unpacks and runs a release from the archive %s', async (source, pack) => {
   await goesThroughItsLife(source, {
     complaint: "can't change directory to 'www'",
     build(directory, version, port) {

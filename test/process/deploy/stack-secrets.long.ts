@@ -1,14 +1,12 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type CtlResult, type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { runFleetctl } from '../../support/fleetctl.ts'
 import { useEngineHost } from './engine-host.ts'
 import { webFleet, writeFiles } from './fleet.ts'
 import { type Fleetctl, outputOf, programApp, refusalOf } from './stack-support.ts'
-
-vi.setConfig({ testTimeout: 240_000, hookTimeout: 180_000 })
 
 describe("a stack's secrets", () => {
   let box: Sandbox

@@ -31,7 +31,7 @@ const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\
 // In a short run, test/netns/private-network/stacks.test.ts starts a container first under Docker.
 const KINDS = FULL ? ['program', 'podman', 'docker'] : ['program', 'podman']
 
-describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', { timeout: 300_000 }, kind => {
+describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', kind => {
   let box: Sandbox
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
@@ -106,14 +106,14 @@ describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', { timeout: 300_00
     expectExit(await release('v1', 0, '60s'), 0)
     expectExit(await daemon.ctl('deploy', copyIngress(join(box.dir, 'ingress'), env)), 0)
     await eventually('the site to answer', () => get() === 'v1', { seconds: 60, seen: get })
-  }, 300_000)
+  })
   afterAll(async () => {
     // Stop the daemon first, or it would restart its containers.
     daemon?.kill('SIGKILL')
     resolver?.kill('SIGKILL')
     await host?.close()
     await box.close()
-  }, 120_000)
+  })
 
   test('no request fails during a slow release, a crashing one and one that answers 500', async () => {
     await expectAnswers(['v1', 'v2'], async () => {

@@ -40,7 +40,7 @@ beforeAll(async () => {
   await broken('1.0.4', 'setInterval(() => undefined, 1000)')
   expect((await rollout('app', 'app:v1', '--strategy', 'at-once')).code).toBe(0)
   await reaches('done')
-}, 180_000)
+})
 afterAll(() => box?.close())
 
 /** Builds an image of this fleetd that reports another version. */

@@ -82,7 +82,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('the systemd service driver', () => {
     expect(rollout('v2')).toMatchObject({ code: 0 })
     expect(served()).toBe('v2')
     expect(invocation()).not.toBe(before)
-  }, 120_000)
+  })
 
   test("sends the unit's output to the journal, and fleetctl logs points there", () => {
     const { output } = debian.attempt('fleetctl', '--api', 'unix:/run/agent.sock', 'logs', 'app', '--node', 'n0')
@@ -96,7 +96,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('the systemd service driver', () => {
     expect(served()).toBe('v2')
     const status = JSON.parse(ctl('--format', 'json', 'rollout', 'status')) as RolloutStatusView
     expect(status).toMatchObject({ phase: 'rolled-back', failed: 1, permits: [] })
-  }, 120_000)
+  })
 
   test('keeps the unit running across a fleetd restart, and stops it when the host leaves', async () => {
     const before = invocation()
@@ -112,5 +112,5 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('the systemd service driver', () => {
       'the unit to be stopped',
       () => debian.attempt('systemctl', 'is-active', 'shop').output.trim() === 'inactive',
     )
-  }, 120_000)
+  })
 })

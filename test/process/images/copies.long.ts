@@ -16,7 +16,7 @@ let alive: Daemon[]
 beforeAll(async () => {
   box = await sandbox()
   alive = await box.fleet(ZONES.length, at => ({ zone: ZONES[at]! }))
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const copiesAt = async (daemon: Daemon, image: string): Promise<Copies | null> =>
@@ -80,4 +80,4 @@ test('refuses to remove a replicated image until its replication is turned off',
   await eventually('the keeper to know', async () => (await copiesAt(keeper, image)) === null)
   await keeper.json('image', 'rm', image)
   expect(await heldOf(keeper, image)).toBeUndefined()
-}, 200_000)
+})

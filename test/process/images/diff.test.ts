@@ -16,7 +16,7 @@ let receiver: Daemon
 beforeAll(async () => {
   box = await sandbox()
   ;[sender, receiver] = (await box.fleet(2)) as [Daemon, Daemon]
-}, 60_000)
+})
 afterAll(() => box?.close())
 
 async function build(on: Daemon, name: string, version: string, content: Uint8Array): Promise<string> {

@@ -9,7 +9,7 @@ let fleet: Awaited<ReturnType<typeof builderFleet>>
 beforeAll(async () => {
   box = await sandbox()
   fleet = await builderFleet(box, SLOW)
-}, 90_000)
+})
 afterAll(() => box?.close())
 
 test('deploy --detach warns if only one member has the image', async () => {
@@ -24,4 +24,4 @@ test('deploy --detach warns if only one member has the image', async () => {
   await fleet.restartBuilder([])
   expectExit(await followed, 0)
   expect((await followed).stdout).toMatch(/^n1: no live member has all of image blog:.*builder \(failed\)/m)
-}, 90_000)
+})

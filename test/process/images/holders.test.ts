@@ -11,7 +11,7 @@ let fleet: Awaited<ReturnType<typeof builderFleet>>
 beforeAll(async () => {
   box = await sandbox()
   fleet = await builderFleet(box, ['--upload-limit', '1MiB'])
-}, 90_000)
+})
 afterAll(() => box?.close())
 
 const build = (on: Daemon, version: string) =>
@@ -32,7 +32,7 @@ test('a rollout survives the death of the host that built its image, because a c
   expectExit(started, 0)
   expect(started.stderr).not.toContain('only one member')
   await fleet.untilDone()
-}, 90_000)
+})
 
 test('a rollout reports that the only host with its image died, and resumes once the image is rebuilt', async () => {
   await fleet.restartBuilder(SLOW)
@@ -58,4 +58,4 @@ test('a rollout reports that the only host with its image died, and resumes once
   expect((await build(fleet.n1, 'v2')).digest).toBe(digest)
   expectExit(await followed, 0)
   expect((await fleet.status()).reason).not.toContain('no live member')
-}, 90_000)
+})

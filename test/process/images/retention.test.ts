@@ -1,13 +1,11 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import type { ImageList } from '../../../protocol/index.ts'
 import { type Daemon, sandbox } from '../../support/daemons.ts'
 import { getJson } from '../../support/http.ts'
 import { deployOf, POLL, running } from '../apps/support.ts'
 import { expectExit, IMPATIENT, untilAlive } from '../deploy/fleet.ts'
-
-vi.setConfig({ testTimeout: 240_000 })
 
 /** Starts hosts n0, n1, ... of group web, all of which may hold the group's secrets. */
 async function fleet(count: number) {

@@ -11,7 +11,7 @@ import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 /** The user nobody, which stands in for another app on the same host. */
 const NOBODY = { uid: 65534, gid: 65534 }
 
-describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))("a root daemon's data directory", () => {
   let box: Sandbox
   let host: Daemon
 
@@ -29,7 +29,7 @@ describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_0
     expectExit(await host.ctl('restart', 'shop', '--min-healthy', '200ms'), 0)
     expectExit(await host.ctl('event', 'ping'), 0)
     expectExit(await host.ctl('invite'), 0)
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   it("other users can read only an image's public files, and can write nothing", () => {

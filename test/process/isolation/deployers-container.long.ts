@@ -28,7 +28,7 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
       await host.exited()
       await closePodman()
       await box.close()
-    }, 60_000)
+    })
     const deployer = (...args: string[]) =>
       fleetctl(['--api', `unix:${host.socket}`, '--key', join(box.dir, 'ci.key'), ...args])
     const { publicKey } = JSON.parse((await deployer('--format', 'json', 'key', 'new')).stdout)
@@ -96,5 +96,4 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     expectExit(await host.ctl('rollout', 'abort', '--app', 'blog'), 0)
     await isRefusedByHost(await container({ ports: ['15432:80'] }), 'port 15432 belongs to app db')
   },
-  300_000,
 )

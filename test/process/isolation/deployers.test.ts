@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { formatKeyFile } from '../../../protocol/index.ts'
 import { BUILD_TIMEOUT_MS, buildRelease, V0_3 } from '../../compat/old-build.ts'
 import { operator } from '../../compat/support.ts'
@@ -15,8 +15,6 @@ import { DAEMON, deployOf, NOBODY, OWN_USER, recordUser, usersOf } from './app-u
 // The deployer key is for the app `shop` in group web. Apps run on n0, and the database on n1. The tests run in order.
 
 const ON_N1 = { placement: { hosts: ['n1'] } }
-
-vi.setConfig({ testTimeout: 120_000 })
 
 describe.skipIf(lacks('root'))('a deployer key under a root daemon', () => {
   let box: Sandbox
@@ -45,7 +43,7 @@ describe.skipIf(lacks('root'))('a deployer key under a root daemon', () => {
     fleet = await deployerFleet(box, ['web', 'web'])
     host = fleet.daemons[0]!
     writeFileSync(keyFile(), formatKeyFile(fleet.key), { mode: 0o600 })
-  }, 120_000)
+  })
   afterAll(() => box?.close())
 
   test("an operator's app does not get the default user if an app with a deployer key has it", async () => {

@@ -12,7 +12,7 @@ import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
  */
 const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
 
-describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', () => {
   let box: Sandbox
   let host: Daemon
 
@@ -33,7 +33,7 @@ describe.skipIf(lacks('root'))('file descriptors inherited from a root daemon', 
     }
     for (const version of ['1', '2'])
       expectExit(await deploy(host, writeFiles(join(box.dir, 'app'), { version }), { name: 'app', run }), 0)
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   it('a program inherits only its standard streams and descriptor 47, which identifies its run', async () => {

@@ -7,7 +7,7 @@ import { lacks, MOUNTS } from '../../support/needs.ts'
 test.skipIf(lacks(...MOUNTS)).each([
   ['/usr/bin/setpriv', /warning isolation: .*can inherit files .*Install bash, util-linux/],
   ['/proc/sys/fs/protected_hardlinks', /warning isolation: fs.protected_hardlinks is off.*sysctl/],
-])('doctor warns of weak isolation if %s is unusable or disabled', { timeout: 120_000 }, async (path, warning) => {
+])('doctor warns of weak isolation if %s is unusable or disabled', async (path, warning) => {
   const box = await sandbox()
   onTestFinished(() => box.close())
   const zero = join(box.dir, 'zero')

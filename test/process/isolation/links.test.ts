@@ -11,7 +11,7 @@ import { deploy, expectExit, IMPATIENT, webFleet, writeFiles } from '../deploy/f
 const NOBODY = { uid: 65534, gid: 65534 }
 const SECRET = 'only root may read this'
 
-describe.skipIf(lacks('root'))('a root daemon with links that an app has planted', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))('a root daemon with links that an app has planted', () => {
   let box: Sandbox
   let host: Daemon
   /** A directory that only root can enter. */
@@ -43,7 +43,7 @@ describe.skipIf(lacks('root'))('a root daemon with links that an app has planted
     vault = writeFiles(join(box.dir, 'vault'), { key: SECRET, linked: SECRET })
     for (const name of ['key', 'linked']) chmodSync(join(vault, name), 0o600)
     chmodSync(vault, 0o700)
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   it("drift evidence does not expose root's files if an app replaces a directory with a symlink to them", async () => {

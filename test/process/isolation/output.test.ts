@@ -14,7 +14,7 @@ const FLOOD = `awk 'BEGIN { for (i = 1; i <= ${LINES}; i++) printf "%-1023d\\n",
 /** A program that polls for the file $FLEET_DATA/script, and runs and deletes that file whenever it appears. */
 const PROGRAM = 'cd $FLEET_DATA; while :; do if [ -e script ]; then sh script; rm script; fi; sleep 0.05; done'
 
-describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program", { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program", () => {
   let box: Sandbox
   let host: Daemon
 
@@ -43,7 +43,7 @@ describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program"
   beforeAll(async () => {
     box = await sandbox()
     ;[host] = await webFleet(box, 1)
-  }, 120_000)
+  })
   afterAll(() => box.close())
 
   it.each(['runs', 'is down'])('caps the log size while the daemon %s, and counts dropped lines', async state => {

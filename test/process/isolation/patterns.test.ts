@@ -18,7 +18,7 @@ beforeAll(async () => {
     layers: { app: { driver: 'process', command: ['sleep', '600'] } },
   }))
   await daemon.json('image', 'build', writeFiles(join(box.dir, 'app'), { a: '1' }), '--name', 'app', '--version', '1')
-}, 240_000)
+})
 afterAll(() => box.close())
 
 const start = (...flags: string[]) =>
@@ -76,7 +76,7 @@ test.each([
   expect(await memberNames('--tag', select)).toEqual(names)
 })
 
-test('rejects a pattern whose backtracking takes too long', { timeout: 90_000 }, async () => {
+test('rejects a pattern whose backtracking takes too long', async () => {
   const select = `role=(?!db)${NESTED}`
   for (const result of await Promise.all([
     start('--select', select, '--dry-run', '--timeout', '60s'),

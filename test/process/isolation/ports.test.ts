@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { formatKeyFile, generateKeyPair } from '../../../protocol/index.ts'
 import { type Daemon, fleetctl, type Sandbox, sandbox } from '../../support/daemons.ts'
@@ -13,8 +13,6 @@ import { expectExit, PATIENT, writeFiles } from '../deploy/fleet.ts'
 
 // A root daemon runs in a network namespace, and in cgroups like those of its systemd units. The deployer key is for
 // `shop` and `cart`. The operator's app `db` declares none of its ports. The tests run in order.
-
-vi.setConfig({ testTimeout: 120_000 })
 
 const [DB, SHOP, DNS] = [5432, 8080, 8600]
 

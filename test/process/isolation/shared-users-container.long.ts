@@ -22,7 +22,7 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
       await host.exited()
       await closePodman()
       await box.close()
-    }, 60_000)
+    })
     const apps = join(box.dir, 'apps')
     const server = "#!/bin/sh\ntrap 'exit 0' TERM\nbusybox sleep 3600 & wait"
     const image = await busyboxImage({ 'bin/server': server }, { User: 'app', Cmd: ['server'] })
@@ -60,5 +60,4 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['/anonymous'] } }), 0)
     expect(await warningsOf({ run: { command: 'true', user: APP_UID } })).not.toContain('same user')
   },
-  180_000,
 )

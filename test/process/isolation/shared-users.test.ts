@@ -43,7 +43,7 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
     const rollout = ['--group', 'web', '--layer', 'cron', '--image', 'cron:1', '--min-healthy', '100ms']
     expectExit(await admin.ctl('rollout', 'start', ...rollout), 0)
     expect((await deployApp('shop', { secrets: ['SHOP_KEY'] })).stderr).not.toContain('same user')
-  }, 300_000)
+  })
   afterAll(() => box?.close())
 
   test.each([
@@ -72,10 +72,10 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
     )
     const printed = await doctorSays(/warning isolation: on n1, blog and shop run as the same user, nobody.*run\.user/)
     expect(printed).not.toContain('ok isolation')
-  }, 60_000)
+  })
 
   test('stops warning about a shared user once each app has its own', async () => {
     expect((await deployApp('blog', { secrets: ['BLOG_KEY'], user: '60001' })).stderr).not.toContain('same user')
     await doctorSays(/ok isolation: .*no app with secrets shares its user/)
-  }, 60_000)
+  })
 })

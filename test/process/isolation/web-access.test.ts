@@ -54,7 +54,7 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     expectExit(await deploy(viewer, directory, { ...shop, run: failing, rollout: IMPATIENT }, '--version', '2'), 3)
     writeFiles(join(host.dir, 'data/shop'), { broken: '' })
     expectExit(await viewer.ctl('event', 'rotate', PRIVATE), 0)
-  }, 300_000)
+  })
   afterAll(() => box?.close())
 
   test.each([
@@ -109,10 +109,10 @@ describe.skipIf(lacks('root', 'curl'))('the web listener of a root daemon', () =
     const got = await eventually('an answer', () => readFileSync(join(viewer.dir, 'data/reader/got'), 'utf8') || false)
     expect(got).not.toContain(PRIVATE)
     expect(JSON.parse(got)).toMatchObject({ code: 'unauthorized' })
-  }, 60_000)
+  })
 
   test('shows everything to every user with --web-access all', async () => {
     viewer = await viewer.restart({ flags: ['--web', address, '--web-access', 'all'] })
     for (const path of ['/v1/logs/web/shop', '/v1/images/shop:1', '/v1/members']) await untilShown(NOBODY, path)
-  }, 60_000)
+  })
 })

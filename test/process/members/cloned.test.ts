@@ -23,4 +23,4 @@ test('doctor on a peer reports two daemons that run from copies of one data dire
     everyMs: 500,
   })
   expect(found).toMatch(/two daemons use the key of b .*Stop the daemon that uses the copied key/)
-}, 120_000)
+})

@@ -49,7 +49,7 @@ test('rejects used, revoked and expired invites with a reason, even after a rest
   expect(await findings(a, 'invites')).toBe('')
   expect((await a.ctl('invites', 'revoke', '0'.repeat(12))).stderr).toContain('no invite has the id')
   expect((await a.ctl('invites', 'revoke', 'web')).code).toBe(2)
-}, 240_000)
+})
 
 test('the join error reports clock skew if a member with a wrong clock rejects the invite', async () => {
   const box = await newSandbox()
@@ -58,7 +58,7 @@ test('the join error reports clock skew if a member with a wrong clock rejects t
   const ahead = 'data:text/javascript,const{now}=Date;Date.now=()=>now()+3*36e5'
   await a.restart({ within: [process.execPath, '--import', ahead] })
   await expectJoinError(await box.start({ name: 'b' }), token, /clocks is wrong \(the member's is 3 hours ahead\)/)
-}, 120_000)
+})
 
 test('doctor reports a single-use invite that two partitioned members both accepted', async () => {
   const box = await newSandbox()
@@ -73,7 +73,7 @@ test('doctor reports a single-use invite that two partitioned members both accep
   await (await box.start({ name: 'y' })).json('join', token)
   await a.restart()
   await expect.poll(() => findings(other, 'invites'), WAIT).toMatch(/single-use, but 2 hosts used it/)
-}, 240_000)
+})
 
 test(
   'lists and revokes invites from fleetd 0.1',

@@ -8,7 +8,6 @@ import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 // Restarts a host in another group while it has state that belongs to its old group. The tests run in order.
 
-const SLOW = { timeout: 150_000 }
 const FLAGS = ['--fleetlock', '127.0.0.1:0']
 
 let box: Sandbox
@@ -20,7 +19,7 @@ beforeAll(async () => {
   const hosts = await webFleet(box, 2, () => ({ flags: FLAGS }))
   voter = hosts[0]
   mover = hosts[1]!
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 const run = async (...args: string[]): Promise<void> => expectExit(await voter.ctl(...args), 0)
@@ -41,7 +40,7 @@ async function moveBack(): Promise<void> {
   await eventually('shop to be healthy', async () => /2\/2 +2\/2/.test((await voter.ctl('status', 'shop')).stdout))
 }
 
-test('a host with an open hotfix and an unused consent starts, and keeps the edit as evidence', SLOW, async () => {
+test('a host with an open hotfix and an unused consent starts, and keeps the edit as evidence', async () => {
   await run(...deployOf(box, 'shop', 'v1'))
   await run('hotfix', 'start', 'n1', '--layer', 'shop', '--ttl', '1h', '--reason', 'incident')
   await run('node', 'consent', 'n1')
@@ -56,7 +55,7 @@ test('a host with an open hotfix and an unused consent starts, and keeps the edi
   await moveBack()
 })
 
-test('a drained host starts, stays drained, and moves its permit to its new group', SLOW, async () => {
+test('a drained host starts, stays drained, and moves its permit to its new group', async () => {
   await run('node', 'drain', 'n1', '--reason', 'moves')
   await run('taint', 'n1', '--reason', 'suspect')
   await moveTo('db')
@@ -67,7 +66,7 @@ test('a drained host starts, stays drained, and moves its permit to its new grou
   await moveBack()
 })
 
-test('a host that holds a reboot permit starts, and releases it in its old group', SLOW, async () => {
+test('a host that holds a reboot permit starts, and releases it in its old group', async () => {
   const ask = async (what: string, group: string): Promise<number> => {
     const [, base] = /FleetLock is served at (http:\/\/[\d.:]+)/.exec(mover.log())!
     const body = JSON.stringify({ client_params: { id: 'zincati', group } })
@@ -81,7 +80,7 @@ test('a host that holds a reboot permit starts, and releases it in its old group
   await moveBack()
 })
 
-test('a host in the middle of an update starts, and the rollout ends without it', SLOW, async () => {
+test('a host in the middle of an update starts, and the rollout ends without it', async () => {
   const healthy = gate(box, 'healthy')
   const check = `test "$FLEET_NODE_NAME" != n1 || ${healthy.isOpen}`
   const deploying = voter.ctl(...deployOf(box, 'shop', 'v2', { check, rollout: { deadline: '10m' } }))
@@ -95,7 +94,7 @@ test('a host in the middle of an update starts, and the rollout ends without it'
   await moveBack()
 })
 
-test("a host that runs a job starts, and the job does not wait for the run's timeout", SLOW, async () => {
+test("a host that runs a job starts, and the job does not wait for the run's timeout", async () => {
   const jobs = { slow: { command: 'sleep 3000', schedule: '*/5 * * * * *' } }
   const file = { name: 'batch', group: 'web', run: { command: 'sleep 3600' }, placement: { hosts: ['n1'] }, jobs }
   expectExit(await deploy(voter, writeFiles(join(box.dir, 'batch'), { a: '' }), file, '--version', 'v1'), 0)

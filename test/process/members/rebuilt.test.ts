@@ -54,4 +54,4 @@ test('once a rebuilt host rejoins under the same name, its old node ID triggers 
   await lists(lb, 'lb:alive', 'web:alive')
   await settled('2')
   expect(told().slice(start).join()).not.toMatch(/failed|leave|reap/)
-}, 120_000)
+})

@@ -27,4 +27,4 @@ test('tells a host why it cannot join if its invite has expired or the host was 
     (await late.ctl('join', `127.0.0.1:${a.port}`)).stderr.includes('an operator has revoked this node'),
   )
   expect(late.log()).toContain('admit this node: an operator has revoked this node')
-}, 120_000)
+})

@@ -31,4 +31,4 @@ test('a former member can rejoin even though its invite has expired', async () =
   await stop(a, 'SIGKILL')
   await b.restart({ join: [`127.0.0.1:${c.port}`] })
   await eventually('c to admit b', () => c.log().includes('"b: join"'))
-}, 120_000)
+})

@@ -1,6 +1,6 @@
 import { cpSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { erase } from '../../../rollout/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
@@ -8,7 +8,6 @@ import { testDatabase } from './database.ts'
 import { appView, SOON } from './support.ts'
 
 // Invariant D1 with real daemons. The tests share three hosts, and each has its own app.
-vi.setConfig({ testTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

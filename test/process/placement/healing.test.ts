@@ -1,7 +1,7 @@
 import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { fetchFrom, membersAt } from '../../support/http.ts'
 import { freePort } from '../../support/ports.ts'
@@ -9,7 +9,6 @@ import { addressOf, bodyAt, deploy, expectExit, PATIENT, untilAlive, webFleet, w
 import { appView } from './support.ts'
 
 // n0, n1 and n2 are in zone a, and n3 is in zone b.
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const SOON = { timeout: 60_000, interval: 250 }
 

@@ -34,4 +34,4 @@ test('a host with the maximum number of layers installs another app only after o
     await hosts[1].json('tags', '--delete', other)
     await expect.poll(app.answering, SOON).toEqual([0, 1])
   }
-}, 300_000)
+})

@@ -8,7 +8,7 @@ import { runFleetctl } from '../../support/fleetctl.ts'
 import { membersAt } from '../../support/http.ts'
 import { PATIENT, untilAlive, writeFiles } from '../deploy/fleet.ts'
 
-vi.setConfig({ testTimeout: 500_000, hookTimeout: 120_000 })
+vi.setConfig({ testTimeout: 500_000 })
 
 const APPS = 64
 const SOON = { timeout: 240_000, interval: 500 }

@@ -1,11 +1,10 @@
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { MembersResult } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { fleetWithDns, SOON, type TestApp, testApp } from './support.ts'
 
 // Each of the three hosts has enough memory for only one of the two apps. The tests share state and run in order.
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let box: Sandbox
 let hosts: [Daemon, ...Daemon[]]

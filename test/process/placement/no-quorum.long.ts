@@ -14,7 +14,7 @@ beforeAll(async () => {
   box = await sandbox()
   hosts = await webFleet(box, 3)
   await votersBecome(hosts[0], 3)
-}, 120_000)
+})
 afterAll(() => box?.close())
 
 async function run(...args: string[]): Promise<string> {
@@ -47,4 +47,4 @@ test('leave fails if it cannot hand over a ledger', async () => {
   const left = await hosts[0].ctl('leave')
   expect(left.stdout).toContain('voter role was not transferred')
   expectExit(left, 1)
-}, 200_000)
+})

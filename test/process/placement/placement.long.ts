@@ -1,13 +1,12 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { APP_DATA } from '../../../daemon/base/state/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { appView, fleetWithDns, inDns, SOON, type TestApp, testApp } from './support.ts'
 
 // The tests share four hosts, and each test depends on the state left by the previous test.
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const FAILOVER_MS = 2_000
 

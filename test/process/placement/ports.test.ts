@@ -1,10 +1,9 @@
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { fleetWithDns, SOON, type TestApp, testApp } from './support.ts'
 
 // n0 has the worker's port, and n1 has the api's port and the most apps. The tests share state and run in order.
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const ONE_REPLICA = { replicas: 1, failover: '1s' }
 

@@ -69,5 +69,4 @@ test.skipIf(lacks(POSTGRESQL, 'psql'))(
     await expect.poll(() => sql('select id from orders'), SOON).toBe('42\n')
     expect([...hosts.keys()].filter(host => existsSync(dataOn(host)))).toEqual([home])
   },
-  300_000,
 )

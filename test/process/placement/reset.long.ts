@@ -11,7 +11,6 @@ import { expectExit } from '../deploy/fleet.ts'
 
 describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', "podman's socket", 'docker'] as const)(
   'with %s',
-  { timeout: 240_000 },
   kind => {
     const host = useEngineHost(kind)
 

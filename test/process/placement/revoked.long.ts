@@ -34,4 +34,4 @@ test('apps on a revoked host start elsewhere once the host is written off', asyn
   expect(await worker.settlesOn(1)).toEqual([1])
   expectExit(await database.deploy(placed('never')), 0)
   expect(await database.settlesOn(1)).toEqual([1])
-}, 240_000)
+})

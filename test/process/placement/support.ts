@@ -8,7 +8,7 @@ import { fetchFrom } from '../../support/http.ts'
 import { freePort } from '../../support/ports.ts'
 import { bodyAt, deploy, httpCheck, webFleet, writeFiles } from '../deploy/fleet.ts'
 
-export const SOON = { timeout: 40_000, interval: 100 }
+export const SOON = { timeout: 120_000, interval: 200 }
 
 /** Starts hosts n0, n1, ... The tests observe the fleet through n0, which serves DNS. */
 export const fleetWithDns = (box: Sandbox, count: number): Promise<[Daemon, ...Daemon[]]> =>

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { request } from 'node:https'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'
 import type { AppUsage, UsageView } from '../../../protocol/index.ts'
 import { alertRules, RULES_FILE } from '../../docs/metrics.ts'
@@ -13,8 +13,6 @@ import { fetchFrom, getJson } from '../../support/http.ts'
 import { ability, lacks } from '../../support/needs.ts'
 import { freePort } from '../../support/ports.ts'
 import { deploy, expectExit, IMPATIENT, webFleet, writeFiles } from '../deploy/fleet.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 180_000 })
 
 const MIB = 1024 * 1024
 const POLL = { timeout: 60_000, interval: 500 }

@@ -45,7 +45,7 @@ describeInBrowser('web UI with a deployed app', () => {
     page = await browser.newPage({ ...PHONE, colorScheme: 'dark' })
     url = `http://127.0.0.1:${port}/`
     wrong = watchFor(page, url)
-  }, 120_000)
+  })
   afterAll(async () => {
     await browser?.close()
     await box?.close()
@@ -57,7 +57,7 @@ describeInBrowser('web UI with a deployed app', () => {
     await page.getByText(/n\d preDeploy migrated/).waitFor()
     await page.getByText('2 of 2 healthy').waitFor()
     await expectUsable()
-  }, 60_000)
+  })
 
   test("shows a rollout's stages and the last log lines of the failed program", async () => {
     await page.goto(`${url}#/rollouts/web`)
@@ -70,7 +70,7 @@ describeInBrowser('web UI with a deployed app', () => {
     await page.locator('.hosts pre', { hasText: 'cannot reach the database' }).first().waitFor()
     await page.getByRole('heading', { name: 'Earlier rollouts' }).waitFor()
     await expectUsable()
-  }, 90_000)
+  })
 
   test('shows the placement rule and the host of an app that is restricted to one host', async () => {
     const placement = { replicas: 1, hosts: ['n1'] }
@@ -79,7 +79,7 @@ describeInBrowser('web UI with a deployed app', () => {
     const instances = page.locator('section', { hasText: '1 replica among n1' })
     await expect.poll(() => instances.getByRole('rowheader').allTextContents(), POLL).toEqual(['n1'])
     await expectUsable()
-  }, 90_000)
+  })
 
   test('shows that an app runs nowhere, and waits for the host with its data', async () => {
     const tags = async (...flags: string[]) =>
@@ -96,7 +96,7 @@ describeInBrowser('web UI with a deployed app', () => {
       .poll(() => problems.allTextContents(), POLL)
       .toEqual([expect.stringContaining('db waits for the host with its data: n0 (outside the placement)')])
     await expectUsable()
-  }, 120_000)
+  })
 
   test('shows a crash-looping program as failing, with the reason', async () => {
     writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
@@ -104,5 +104,5 @@ describeInBrowser('web UI with a deployed app', () => {
     await page.getByRole('row', { name: /^shop 1 of 2 healthy/ }).waitFor()
     await page.locator('.troubles .is-problem', { hasText: /shop.*n1.*exit 1/ }).waitFor()
     await expectUsable()
-  }, 60_000)
+  })
 })

@@ -24,7 +24,7 @@ describeInBrowser('web UI during a rollout', () => {
     wrong = watchFor(page, url)
     await page.goto(`${url}#/rollouts/web`)
     await page.getByRole('heading', { name: 'Rollout of web' }).waitFor()
-  }, 180_000)
+  })
   afterAll(async () => {
     await browser?.close()
     await shop?.box.close()
@@ -57,7 +57,7 @@ describeInBrowser('web UI during a rollout', () => {
     await page.getByText(/1 member · soaking for another/).waitFor()
     await reason(/wave 1 of 3 must stay healthy/)
     expect(await seriousIn(page)).toEqual([])
-  }, 180_000)
+  })
 
   test('updates the page live during a rollback to the previous image', async () => {
     writeFileSync(shop.sickness('n2'), '')
@@ -75,5 +75,5 @@ describeInBrowser('web UI during a rollout', () => {
       .getByRole('row', { name: /n3 .*shop:v1/ })
       .waitFor()
     expect(wrong).toEqual([])
-  }, 180_000)
+  })
 })

@@ -65,6 +65,5 @@ describeInBrowser('every web UI view, with 5 and with 600 members', () => {
       expect(wrong).toEqual([])
       await context.close()
     },
-    120_000,
   )
 })

@@ -96,5 +96,4 @@ test.skipIf(lacks('prometheus'))(
       await box.close()
     }
   },
-  120_000,
 )

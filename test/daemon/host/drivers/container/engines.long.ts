@@ -34,8 +34,8 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
   let close: () => Promise<void>
   beforeAll(async () => {
     close = await ENGINES[engine]()
-  }, 120_000)
-  afterAll(() => close(), 120_000)
+  })
+  afterAll(() => close())
 
   async function appOf(files: Files, config: object) {
     const dir = await mkdtemp(join(tmpdir(), 'fleetd-engine-'))
@@ -54,7 +54,7 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     onTestFinished(async () => {
       await runtime.stopped()
       await rm(dir, { recursive: true })
-    }, 60_000)
+    })
     const image = sha256(Buffer.from(dir))
     const instanceOf = (run: object) => ({
       image,
@@ -85,7 +85,6 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     ['web:www', 'a linked /etc/group', LINKED, '33:55'],
   ])(
     "with USER %s in an image with %s, chowns FLEET_DATA to the container's uid and gid",
-    { timeout: 90_000 },
     async (User, _with, files, ids) => {
       const { data, runtime, instanceOf } = await appOf(files, { User })
       const command = 'touch $FLEET_DATA/file && echo $(id -u):$(id -G)'
@@ -95,14 +94,12 @@ describe.skipIf(lacks(...PODMAN_NEEDS, ...DOCKER_NEEDS)).each(['podman', 'docker
     },
   )
 
-  it('rejects a user name when the image has no /etc/passwd', { timeout: 90_000 }, async () => {
+  it('rejects a user name when the image has no /etc/passwd', async () => {
     const { runtime, instanceOf } = await appOf(WITHOUT_ACCOUNTS, { User: 'app' })
     await expect(runtime.activate(instanceOf({}))).rejects.toThrow(/image has no user "app"/)
   })
 
-  it("runs a one-off container with stdin or a terminal without disturbing the app's main container", {
-    timeout: 120_000,
-  }, async () => {
+  it("runs a one-off container with stdin or a terminal without disturbing the app's main container", async () => {
     const { dir, data, runtime, instanceOf } = await appOf({}, { User: 'app' })
     const run = { writable: ['tmp'], ports: engine === 'docker' ? ['8080:80'] : [] }
     const serve = "trap 'cat /tmp/own >$FLEET_DATA/kept; exit' TERM; echo main >/tmp/own; echo up; sleep 100 & wait"
