@@ -19,6 +19,7 @@ const ALL = [
   'move',
   'oci',
   'network',
+  'metered',
   'metering',
   'logs',
   'sim',

@@ -79,6 +79,7 @@ export function createComponents(init: MembershipInit, like: Components | undefi
     revoked,
     open: init.open,
     links: redial.links,
+    metered: neighbourhood,
     send,
     sendAside: (peer, frame) => emit({ type: 'send', peer, frame }),
     publish,

@@ -8,6 +8,7 @@
 //   detector/      probes raise suspicions (detector.ts), which expire into `failed` (suspect-to-failed.ts)
 //   sync/          merging, refutation and anti-entropy
 //   coordinates/   Vivaldi network coordinates
+//   metered.ts     the slower timers of a device on a metered link
 //   events/, queries/   user events and queries, as machines of their own
 
 export { COALESCE, createCoalescer, lastOfMember } from './coalesce.ts'
@@ -15,6 +16,7 @@ export { rttBetween } from './coordinates/vivaldi.ts'
 export { suspicionTimeout } from './detector/suspect-to-failed.ts'
 export * from './events/index.ts'
 export { createMembership } from './machine.ts'
+export { createPollFilter, isMetered, isMeteredLink, type MeteredLinks } from './metered.ts'
 export { lan, local, PROFILES, type Profile, wan } from './profiles.ts'
 export {
   answerDelay,

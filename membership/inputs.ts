@@ -15,6 +15,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
     detector.wake(now)
     redial.wake(now)
     for (const { asker, serial } of relays.expired(now)) output.send(asker, { type: 'relayed', serial, alive: false })
+    sync.seekRefutation(now, components.timers.oldestAt())
     sync.wake(now)
     const peers = book.due(now)
     if (peers !== undefined) output.emit({ type: 'peers', peers })
@@ -26,7 +27,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
   const isElsewhere = (peer: NodeId): boolean =>
     !cutOff() && !neighbours().has(peer) && tracker.members.get(peer)?.status === 'alive'
   const linksChanged = (wasCutOff: boolean): void => {
-    if (wasCutOff !== cutOff()) neighbourhood.invalidate()
+    if (wasCutOff !== cutOff() || neighbourhood.isSelfMetered()) neighbourhood.invalidate()
   }
 
   return (now, input) => {
@@ -101,6 +102,8 @@ export function createInputHandler(components: Components): (now: Millis, input:
         return sync.forget(now, input.id)
       case 'policy':
         return sync.reconsider(now)
+      case 'refresh':
+        return sync.refresh()
       case 'revoked':
         // Ignore this node's own revocation, which the other members enforce.
         if (input.node === self) return

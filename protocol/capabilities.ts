@@ -26,6 +26,7 @@ export const FEATURES = [
   'snapshots',
   MOVES_FEATURE,
   'operations',
+  'metered',
 ] as const
 
 /** Announced in addition by a host whose settings allow releases. */
@@ -83,6 +84,7 @@ const FEATURE_FOR = {
   runsJobsOnRequest: 'operations',
   stopsApps: 'operations',
   healsApps: 'operations',
+  servesMeteredHosts: 'metered',
   // Set by the host's administrator.
   acceptsReleases: RUNS_RELEASES,
 } as const satisfies Record<string, (typeof FEATURES)[number] | typeof RUNS_RELEASES>

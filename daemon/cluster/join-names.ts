@@ -19,6 +19,8 @@ const ANSWER_VALID_MS = 10 * 60_000
 export interface JoinNamesInit {
   readonly network: Pick<Network, 'resolve' | 'connect'>
   readonly members: () => readonly Pick<MemberSnapshot, 'id' | 'status' | 'addresses'>[]
+  /** Whether to make no lookups for now, as on a metered host that has its link. */
+  readonly isResting?: () => boolean
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -68,6 +70,7 @@ async function followName(init: JoinNamesInit, name: Address, signal: AbortSigna
     const waitMs = backoffMs(WAIT_MS, lookups++)
     await pause(waitMs / 2 + init.random.int(waitMs / 2), signal)
     if (signal.aborted) return
+    if (init.isResting?.()) continue
     try {
       const records = await init.network.resolve(name)
       if (signal.aborted) return

@@ -97,12 +97,13 @@ export interface JoinInit {
 }
 
 export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLifecycle {
-  const { dataDir, network, trust, directory, documents, now, random, log } = node
+  const { dataDir, network, trust, directory, metered, documents, now, random, log } = node
   const { launched, eventBus, hooks } = init
   let events: Events | undefined
   let starting: Promise<void> | undefined
   const pending: Address[] = []
-  const names = createJoinNames({ network, members: directory.all, now, random, log })
+  const isResting = (): boolean => metered.isSelfMetered() && network.links().some(metered.isMeteredLink)
+  const names = createJoinNames({ network, members: directory.all, isResting, now, random, log })
   subscribe(node, () => events)
 
   const toSerfEvent = createSerfEventMapper(millis(now() - ASSUMED_DOWNTIME_MS))
@@ -130,6 +131,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       name: init.name,
       addresses: [...network.addresses()],
       class: labels.class,
+      ...(metered.isSelfMetered() && { metered: true }),
       zone: labels.zone,
       group: labels.group,
       tags: labels.tags,
@@ -163,6 +165,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       damage: dataDir.damage,
       bus: eventBus,
       knows: members.knows,
+      metered,
     })
     hooks.followEvents(events)
     for (const peer of network.links()) events.network.linkUp(peer)

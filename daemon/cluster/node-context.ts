@@ -8,6 +8,7 @@ import type { Audit } from './audit/index.ts'
 import type { FleetClock } from './fleet-clock.ts'
 import type { FleetDocuments } from './fleet-documents.ts'
 import type { MemberDirectory } from './members/directory.ts'
+import type { Metered } from './metered.ts'
 import type { NodeLabels, Trust } from './trust/index.ts'
 
 /** The basic services of a node, which most parts of the daemon need. */
@@ -17,6 +18,7 @@ export interface NodeContext {
   readonly subscriptions: Subscriptions
   readonly trust: Trust
   readonly directory: MemberDirectory
+  readonly metered: Metered
   readonly documents: FleetDocuments
   readonly audit: Audit
   /** This node's current class, group, zone and tags. */

@@ -28,6 +28,8 @@ function* accessConflicts(config: Config): Generator<string> {
 }
 
 function* networkConflicts(config: Config): Generator<string> {
+  if (config.metered && config.class !== 'intermittent')
+    yield 'metered: only an intermittent host can be metered, since the others watch each other every second; add --class intermittent'
   if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
     yield 'advertise needs HOST:PORT with an explicit port when the listen setting uses port 0 (a random port)'
   if (config.interface.length > 0 && config.advertise.length > 0)

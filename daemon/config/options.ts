@@ -22,6 +22,10 @@ const FLAGS: Readonly<Record<string, Readonly<Record<string, Pick<Option, 'kind'
       kind: 'text',
       help: 'Set the node class: cloud, physical, or intermittent for hosts that are often offline (default: cloud)',
     },
+    '--metered': {
+      kind: 'switch',
+      help: 'Keep idle traffic to a minimum, for an intermittent host on a mobile or satellite link; the fleet then takes longer to notice that it is offline',
+    },
     '--zone <zone>': {
       kind: 'text',
       help: "Set this node's zone: a location such as a rack, site or ship, whose hosts may fail together and exchange data cheaply (default: default)",

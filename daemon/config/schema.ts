@@ -170,6 +170,7 @@ export const configSchema = z.strictObject({
   releaseUsers: z.array(z.string().min(1).max(129)).max(256).optional(),
   network: networkSchema,
   class: fields.knownClass.default(DEFAULT_LABELS.class),
+  metered: z.boolean().default(false),
   zone: zone.default(DEFAULT_LABELS.zone),
   group: group.default(DEFAULT_LABELS.group),
   tag: tags.default({}),

@@ -62,6 +62,7 @@ export class GroupLedger {
   readonly news: GroupNews
   readonly view: GroupView
   readonly #deps: GroupLedgerDeps
+  readonly #polled: (peers: readonly NodeId[]) => NodeId[]
   /** The poll timer, set once this node has started polling the ledger. */
   #pollTimer: NodeJS.Timeout | undefined
   #needsQuorumRead = false
@@ -80,6 +81,7 @@ export class GroupLedger {
     this.voter = new OwnVoter(this.view, this.news, deps)
     this.quorum = new Quorum(this.view, this.voter, deps)
     this.#deps = deps
+    this.#polled = deps.members.pollFilter()
   }
 
   async read(signal: AbortSignal): Promise<LedgerValue | null> {
@@ -229,13 +231,12 @@ export class GroupLedger {
     return true
   }
 
-  /** Asks `peer`, or else a random neighbour, for a newer ledger value. */
-  async catchUp(peer?: NodeId): Promise<void> {
+  /** Asks a neighbour for a newer ledger value. */
+  async catchUp(peer: NodeId, source: 'poll' | 'link' = 'link'): Promise<void> {
     const { members, stopping } = this.#deps
     const { value } = this.view
     const signed = value && (await this.news.askNeighbour(value, stopping, peer))
-    if (signed !== undefined && members.isGroup(this.view.group))
-      this.receive(signed, peer === undefined ? 'poll' : 'link')
+    if (signed !== undefined && members.isGroup(this.view.group)) this.receive(signed, source)
   }
 
   /** Schedules an early quorum read, and starts polling the ledger if necessary. */
@@ -345,9 +346,11 @@ export class GroupLedger {
   }
 
   async #pollNeighbour(): Promise<void> {
+    const { members, random } = this.#deps
+    const peer = random.pick(this.#isLacking ? members.neighbours() : this.#polled(members.neighbours()))
     const began = performance.now()
     try {
-      await this.catchUp()
+      if (peer !== undefined) await this.catchUp(peer, 'poll')
     } finally {
       this.#lastPollMs = performance.now() - began
     }

@@ -22,12 +22,14 @@ export interface LedgerMembers {
   takeDeltas(): boolean
   /** Members with a link to this node. */
   neighbours(): readonly NodeId[]
+  /** Creates a function that returns those of the neighbours that one ledger's routine poll may ask now. */
+  pollFilter(): (peers: readonly NodeId[]) => NodeId[]
   /** Lists the live members other than this node, optionally filtered by group. */
   alive(group?: string): readonly NodeId[]
 }
 
 export const ledgerMembersOf = (
-  { directory, network, trust }: NodeContext,
+  { directory, metered, network, trust }: NodeContext,
   plans: Pick<Plans, 'of'>,
   handovers: Pick<HandoverStore, 'excepts'>,
 ): LedgerMembers => ({
@@ -43,6 +45,7 @@ export const ledgerMembersOf = (
     directory.hasGroup(group),
   takeDeltas: () => takeDeltas(directory.all()),
   neighbours: () => directory.members()?.links() ?? [],
+  pollFilter: () => metered.pollFilter(),
   alive: wanted =>
     (wanted === undefined ? directory.all() : directory.inGroup(wanted))
       .filter(({ id, status }) => status === 'alive' && id !== network.self)

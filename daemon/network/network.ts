@@ -29,6 +29,21 @@ export interface Admission {
   ): { admitted: true } | { admitted: false; reason: string }
 }
 
+/** What the network needs to know about metered links. */
+export interface MeteredNetwork {
+  /** A metered host subscribes to no gossip, and makes fewer routine checks. Call `reconsider` when this changes. */
+  isSelfMetered(): boolean
+  isMeteredLink(peer: NodeId): boolean
+  /** The metered neighbours that need a message, which is not invalid. `isNews` is false if this node ignored it. */
+  recipients(topic: Topic, message: Uint8Array, isNews: boolean): readonly NodeId[]
+}
+
+export const UNMETERED: MeteredNetwork = {
+  isSelfMetered: () => false,
+  isMeteredLink: () => false,
+  recipients: () => [],
+}
+
 /** An allocator for frame buffers. */
 export interface FrameMemory {
   /** Returns an uninitialized buffer. */
@@ -173,7 +188,7 @@ export interface Network extends LinkTransport, RpcTransport {
   start(events: NetworkEvents): Promise<void>
   /** Closes every link, channel and listener, and delivers no more events. Idempotent. */
   stop(): Promise<void>
-  /** Call when credentials or revocations change: rechecks connected peers and updates the mDNS announcement. */
+  /** Call when credentials, revocations or metering change: rechecks connected peers, gossip and mDNS. */
   reconsider(): void
   /**
    * Gossips a message to the other members. A duplicate within two minutes is dropped, and having no peers is not an

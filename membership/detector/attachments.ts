@@ -1,4 +1,5 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
+import { METERED_KEEPALIVE_MS } from '../metered.ts'
 import type { DetectorInit } from './types.ts'
 
 /** The number of probe intervals between probes of each link. The probes also update this node's coordinate. */
@@ -27,16 +28,18 @@ interface Check {
   readonly deadAfter: number
 }
 
-export function createAttachments({ topology, traffic, actions }: DetectorInit): Attachments {
+export function createAttachments({ profile, topology, traffic, actions }: DetectorInit): Attachments {
   let checks = new Map<NodeId, Check>()
   let hasChanged = false
+  const intervals = (): number =>
+    topology.isMetered() ? METERED_KEEPALIVE_MS / profile.probeInterval : PROBE_INTERVALS
   return {
     beginRound(now, probe) {
       const before = checks
       checks = new Map()
       for (const peer of topology.attachments().filter(traffic.linked)) {
         const last = before.get(peer)
-        if (last === undefined || hasChanged || ++last.rounds >= PROBE_INTERVALS) {
+        if (last === undefined || hasChanged || ++last.rounds >= intervals()) {
           checks.set(peer, { at: now, rounds: 0, deadAfter: DEAD_INTERVALS[hasChanged ? 'afterChange' : 'usually'] })
           probe(peer)
           continue

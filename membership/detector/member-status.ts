@@ -1,4 +1,5 @@
 import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import { isMetered, METERED_KEEPALIVE_MS, meteredSyncMs } from '../metered.ts'
 import type { AddressBook } from '../overlay/address-book.ts'
 import type { Overlay } from '../overlay/overlay.ts'
 import type { Profile } from '../profiles.ts'
@@ -115,10 +116,15 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     // whole site that later comes back.
     else overlay.put(id, status === 'failed' || status === 'left' ? 'lost' : 'live')
   }
+  /** How often news of an online device arrives. A metered node learns of other devices only when it syncs. */
+  const newsIntervalMs = ({ entry }: Member): number => {
+    if (isMetered(table.entries.get(self)?.record.body)) return meteredSyncMs(table.entries.size)
+    return isMetered(entry.record.body) ? METERED_KEEPALIVE_MS : profile.announceInterval
+  }
   const presence = (now: Millis, member: Member): Status => {
     const quiet = now - member.heardAt
     if (quiet > (member.entry.record.body.contactDeadline ?? CONTACT_DEADLINE_MS)) return 'overdue'
-    return quiet > 2 * profile.announceInterval ? 'away' : 'alive'
+    return quiet > 2 * newsIntervalMs(member) ? 'away' : 'alive'
   }
   const dismissal = ({ entry }: Member) => dismissalOf(entry.record, entry.dismissals)
   const statusOf = (now: Millis, member: Member): Status => {

@@ -68,6 +68,8 @@ export interface SuspicionTimers {
   isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
   /** True if the member is suspected by one of the nodes that the overlay assigns to monitor it. */
   suspected(member: Member): boolean
+  /** When the oldest open suspicion was received, or Infinity if there is none. */
+  oldestAt(): number
   /** Postpones all deadlines after this process was paused for `by` ms, since it may have missed refutations. */
   postpone(now: Millis, by: number): void
   nextAt(): number
@@ -228,6 +230,7 @@ export function createSuspicionTimers(
       return agreeing >= enough[cause]
     },
     suspected: member => suspicionsOf(member).observers > 0,
+    oldestAt: () => deadlines.sets.reduce((oldest, { since }) => Math.min(oldest, since), Number.POSITIVE_INFINITY),
     postpone(now, by) {
       expireAt = Number.POSITIVE_INFINITY
       const later = (at: Millis): Millis => millis(Math.min(now, at + by))

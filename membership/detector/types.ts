@@ -16,6 +16,8 @@ export interface DetectorTopology {
    * no suspicions.
    */
   attachments(): readonly NodeId[]
+  /** Whether this node is on a metered link. */
+  isMetered(): boolean
   /** Connected neighbours that can probe the member `subject` on this node's behalf. */
   relays(subject: NodeId): readonly NodeId[]
 }

@@ -1,4 +1,5 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
+import { createPollFilter } from '../metered.ts'
 import { BUCKETS, type EventFrame, encodeEventFrame, FULL_ENTRIES, type Have, MAX_ENTRIES } from './frames.ts'
 import type { EventLog } from './log.ts'
 import type { EventsEffect, EventsMachineInit } from './types.ts'
@@ -43,6 +44,7 @@ export function createAntiEntropy(
   const { buffer } = log
   const { vector } = log.order
   const links = new Set<NodeId>()
+  const polled = init.metered && createPollFilter(init.metered)
   /** Neighbours that have not sent a digest yet, each with the position of this node's event log when it connected. */
   const metAt = new Map<NodeId, number>()
   let syncAt = init.now + random.int(SYNC_INTERVAL_MS)
@@ -117,7 +119,7 @@ export function createAntiEntropy(
     wake(now) {
       if (now >= syncAt) {
         syncAt = now + SYNC_INTERVAL_MS / 2 + random.int(SYNC_INTERVAL_MS)
-        const peer = random.pick([...links])
+        const peer = random.pick(polled?.(now, links) ?? [...links])
         if (peer !== undefined) sendDigest(peer)
       }
       if (eager !== undefined && now >= eager.at) {

@@ -1,4 +1,5 @@
 import type { FleetEvent, Millis, NodeId, Random, Statement, StatementKind } from '../../protocol/index.ts'
+import type { MeteredLinks } from '../metered.ts'
 import type { BufferBounds, BufferedEvent, Delivered } from './buffer.ts'
 import type { OrderState } from './order.ts'
 
@@ -25,6 +26,8 @@ export interface EventsMachineInit {
   readonly open: (bytes: Uint8Array) => Statement<FleetEvent> | undefined
   /** True for a current or former member. */
   readonly knows: (node: NodeId) => boolean
+  /** By default, no link is metered. */
+  readonly metered?: MeteredLinks | undefined
 }
 
 export type EventsInput =

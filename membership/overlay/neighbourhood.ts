@@ -1,5 +1,6 @@
 import type { Address, NodeId } from '../../protocol/index.ts'
 import type { DetectorTopology } from '../detector/types.ts'
+import { isMetered, isMeteredLink, type MeteredLinks } from '../metered.ts'
 import type { Output } from '../output.ts'
 import type { NodeIndex } from '../state/node-index.ts'
 import type { MembershipTable } from '../state/table.ts'
@@ -10,7 +11,7 @@ import type { Overlay } from './overlay.ts'
 import { createRedial, type Redial } from './redial.ts'
 
 /** The peers that this node wants links to, given its place in the overlay, its class and whether it is leaving. */
-export interface Neighbourhood {
+export interface Neighbourhood extends MeteredLinks {
   readonly book: AddressBook
   readonly redial: Redial
   readonly topology: DetectorTopology
@@ -65,9 +66,19 @@ export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodPa
   }
   const attached = (): boolean => localNode.record.class === 'intermittent'
   const isIntermittent = (node: NodeId): boolean => table.entries.get(node)?.record.body.class === 'intermittent'
+  const metered: MeteredLinks = {
+    isSelfMetered: () => isMetered(localNode.record),
+    isMeteredLink: peer => isMeteredLink(localNode.record, table.entries.get(peer)?.record.body),
+  }
+  const linkedOnRings = (): NodeId[] => [...redial.links().keys()].filter(overlay.has)
+  const attachments = (): readonly NodeId[] => {
+    const linked = metered.isSelfMetered() ? linkedOnRings() : []
+    // A metered node keeps one of the links that it has: that to its relay, which it needs anyway, or else the oldest.
+    const kept = linked.find(peer => localNode.record.addresses.some(address => address.includes(peer))) ?? linked[0]
+    return kept === undefined ? overlay.attachments() : [kept]
+  }
   const neighbours = whenChanged(
-    (): ReadonlySet<NodeId> =>
-      new Set(localNode.leaving ? [] : attached() ? overlay.attachments() : overlay.neighbours()),
+    (): ReadonlySet<NodeId> => new Set(localNode.leaving ? [] : attached() ? attachments() : overlay.neighbours()),
   )
   const subjects = whenChanged((): readonly NodeId[] => (localNode.leaving || attached() ? [] : overlay.successors()))
   const observers = whenChanged((): readonly NodeId[] =>
@@ -100,6 +111,7 @@ export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodPa
       addressesOf,
       keep: node => !attached() && isIntermittent(node),
       cutOff,
+      isMetered: metered.isSelfMetered,
       connect: (peer, addresses) => output.emit({ type: 'connect', peer, addresses }),
       release: peer => output.emit({ type: 'release', peer }),
     },
@@ -109,12 +121,28 @@ export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodPa
     size: () => overlay.size,
     subjects,
     observers,
-    attachments: () => (attached() && !localNode.leaving ? [...neighbours()] : []),
+    attachments() {
+      if (!attached() || localNode.leaving) return []
+      return metered.isSelfMetered() ? linkedOnRings() : [...neighbours()]
+    },
+    isMetered: metered.isSelfMetered,
     relays: subject => [...redial.links().keys()].filter(peer => peer !== subject && overlay.has(peer)),
   }
 
   const invalidate = (): void => {
     localVersion += 1
   }
-  return { book, redial, topology, version, invalidate, neighbours, attached, cutOff, isIntermittent, addressesOf }
+  return {
+    ...metered,
+    book,
+    redial,
+    topology,
+    version,
+    invalidate,
+    neighbours,
+    attached,
+    cutOff,
+    isIntermittent,
+    addressesOf,
+  }
 }

@@ -20,6 +20,8 @@ const STABLE_LINK_MS = 10_000
 const MAX_DIALS = 16
 const MAX_LOST = 32
 const MAX_LOST_DIALS = 8
+/** A metered node pays for each handshake, and keeps only one link. */
+const MAX_METERED_LOST_DIALS = 2
 /**
  * If more than MAX_LOST peers are lost, only a sample of them is redialled, and a new sample is drawn after this long.
  * The interval doubles each time until a link comes up.
@@ -76,6 +78,7 @@ export interface RedialInit {
   readonly keep: (node: NodeId) => boolean
   /** True if this node has no link to the fleet. */
   readonly cutOff: () => boolean
+  readonly isMetered: () => boolean
   connect(peer: NodeId | undefined, addresses: readonly Address[]): void
   release(peer: NodeId): void
 }
@@ -154,7 +157,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
    * redialling, because its DNS name may now resolve to unknown nodes.
    */
   const restsUntil = ({ peer, restsUntil }: JoinTarget): number => {
-    if (init.cutOff()) return 0
+    // If this node has a link and is still cut off, the address led to another device.
+    if (init.cutOff()) return links.size === 0 ? 0 : restsUntil - REJOIN_INTERVAL_MS + profile.redialLast
     if (peer !== undefined && links.has(peer)) return Number.POSITIVE_INFINITY
     return restsUntil > 0 && init.lost().length === 0 ? Number.POSITIVE_INFINITY : restsUntil
   }
@@ -186,9 +190,10 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       init.connect(peer, addresses)
     }
     const wanted = init.wanted()
+    const maxLostDials = init.isMetered() ? MAX_METERED_LOST_DIALS : MAX_LOST_DIALS
     for (const [peer, attempt] of attempts) {
       if (attempt.dialling !== undefined || !targets.has(peer)) continue
-      begin(attempt, peer, init.addressesOf(peer), wanted.has(peer) ? MAX_DIALS : MAX_LOST_DIALS)
+      begin(attempt, peer, init.addressesOf(peer), wanted.has(peer) ? MAX_DIALS : maxLostDials)
     }
     for (const [name, seek] of joinTargets) {
       if (seek.dialling !== undefined) continue

@@ -18,6 +18,7 @@ import {
   type ServiceReport,
   unpackCoordinate,
 } from '../../protocol/index.ts'
+import { isMetered } from '../metered.ts'
 import type { IndexedNode, NodeIndex } from './node-index.ts'
 import { grownTo } from './node-index.ts'
 import type { MemberEntry, MemberTable } from './table.ts'
@@ -315,6 +316,7 @@ export interface MemberSnapshot {
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
   readonly coordinate: Coordinate | null
   readonly since: Millis
+  readonly metered?: true | undefined
   /**
    * For an intermittent member, when this node last received either traffic from it on a link or a new statement that
    * it signed.
@@ -374,6 +376,7 @@ export function viewOf(member: Member): MemberSnapshot {
     coordinate: member.coordinate ?? null,
     since: millis(Math.floor(member.since)),
     ...(record.body.class === 'intermittent' && { heardAt: millis(Math.floor(member.heardAt)) }),
+    ...(isMetered(record.body) && { metered: true }),
   }
 }
 

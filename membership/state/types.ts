@@ -24,7 +24,10 @@ export type SelfRecord = Pick<
   'name' | 'addresses' | 'class' | 'zone' | 'group' | 'tags' | 'version' | 'certificate'
 > &
   Partial<
-    Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade' | 'network'>
+    Pick<
+      NodeRecord,
+      'contactDeadline' | 'metered' | 'services' | 'replaces' | 'features' | 'memory' | 'needsUpgrade' | 'network'
+    >
   >
 export type SelfReport = Pick<
   HealthReport,
@@ -105,6 +108,8 @@ export type MembershipInput =
   | { readonly type: 'forget'; readonly id: Digest }
   /** The policy changed, so documents that were rejected earlier may be valid now. */
   | { readonly type: 'policy' }
+  /** Current health reports are needed. A metered node, which gets none by gossip, then fetches them. */
+  | { readonly type: 'refresh' }
   /** An operator revoked `node` permanently. */
   | { readonly type: 'revoked'; readonly node: NodeId }
   /** Marks a node as left (force-leave). Ignored unless it is failed, overdue or left in this node's view. */

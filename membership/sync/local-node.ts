@@ -13,6 +13,7 @@ import {
   type StatementKind,
 } from '../../protocol/index.ts'
 import { createCoordinatePublisher } from '../coordinates/publisher.ts'
+import { isMetered, METERED_KEEPALIVE_MS } from '../metered.ts'
 import type { Profile } from '../profiles.ts'
 import type { SelfRecord, SelfReport } from '../state/types.ts'
 import { watchServices } from './service-changes.ts'
@@ -87,7 +88,9 @@ export function createLocalNode(
   let recordDue: number = init.now
   let duplicatedUntil = never
   let reportAt = Number.NEGATIVE_INFINITY
-  let reportDue = init.record.class === 'intermittent' ? init.now + profile.announceInterval : never
+  const announceAfterMs = (record: SelfRecord): number =>
+    record.class !== 'intermittent' ? never : isMetered(record) ? METERED_KEEPALIVE_MS : profile.announceInterval
+  let reportDue = init.now + announceAfterMs(init.record)
 
   const dueRecord = (now: Millis): void => {
     recordDue = Math.min(recordDue, Math.max(now, recordAt + RECORD_INTERVAL_MS))
@@ -101,6 +104,7 @@ export function createLocalNode(
     change(now, change) {
       localNode.record = changedRecord(localNode.record, change)
       dueRecord(now)
+      reportDue = Math.min(reportDue, now + announceAfterMs(localNode.record))
     },
     setHealthReport(now, next) {
       if (reportSeq > 0 && isDeepStrictEqual(next, healthReport)) return
@@ -113,7 +117,8 @@ export function createLocalNode(
     },
     locate(now, coordinate) {
       publisher.moved(now, coordinate)
-      if (publisher.due(now)) reportDue = Math.min(reportDue, Math.max(now, reportAt + profile.reportInterval))
+      if (publisher.due(now) && !isMetered(localNode.record))
+        reportDue = Math.min(reportDue, Math.max(now, reportAt + profile.reportInterval))
     },
     refute: dueRecord,
     bumpEpoch(now, theirs) {
@@ -152,7 +157,7 @@ export function createLocalNode(
       if (now >= reportDue && !leaving) {
         reportSeq += 1
         reportAt = now
-        reportDue = record.class === 'intermittent' ? now + profile.announceInterval : never
+        reportDue = now + announceAfterMs(record)
         const place = publisher.publish(now)
         signed.healthReport = init.sign(HEALTH_REPORT, {
           ...healthReport,

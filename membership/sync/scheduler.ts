@@ -1,4 +1,5 @@
 import { type Digest, documentId, type Millis, type NodeId, type Random } from '../../protocol/index.ts'
+import { type MeteredLinks, meteredSyncMs } from '../metered.ts'
 import type { Profile } from '../profiles.ts'
 import { type Frame, type Item, MAX_WANTED } from '../state/frames.ts'
 import { isOutdated, subjectOf } from '../state/statements.ts'
@@ -33,6 +34,8 @@ const DIGEST_RATE = { perSecond: 4, burst: 16 }
  * sending them.
  */
 const FIRST_SYNC_LIMIT_MS = 30_000
+/** The number of syncs within the shortest timeout of a `silence` suspicion, while one is open. */
+const SYNCS_PER_SUSPICION = 3
 const NEVER = Number.POSITIVE_INFINITY
 
 export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'offer' | 'want' | 'items' }>
@@ -55,6 +58,10 @@ export interface SyncScheduler {
   reconsider(now: Millis): void
   /** Schedules a sync with a random neighbour soon. If a burst of gossip is arriving, the sync is deferred. */
   syncSoon(now: Millis): void
+  /** Syncs if a suspicion from `since` is still open after a while, because gossip may have lost its refutation. */
+  seekRefutation(now: Millis, since: number): void
+  /** Makes a metered node sync over its metered link, at most once in a sync interval. Others ignore it. */
+  refresh(): void
   /** Whether this node has compared its member table with a peer's since startup, and fetched the entries it lacked. */
   hasSynced(now: Millis): boolean
   drop(peer: NodeId): void
@@ -71,6 +78,7 @@ export interface SyncSchedulerInit {
   readonly revoked: ReadonlySet<NodeId>
   readonly open: MembershipInit['open']
   readonly links: () => ReadonlyMap<NodeId, unknown>
+  readonly metered: MeteredLinks
   send(peer: NodeId, frame: Frame): void
   /** Like `send`, but the frame does not count as a heartbeat. */
   sendAside(peer: NodeId, frame: Frame): void
@@ -84,7 +92,7 @@ export interface SyncSchedulerInit {
 type Publication = Parameters<SyncSchedulerInit['publish']>
 
 export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
-  const { self, table, profile, random, revoked, send } = init
+  const { self, table, profile, random, revoked, metered, send } = init
   const puller = createPuller()
   /** Maps each superseded document to the time until which it is not requested from any peer. */
   const forgotten = new Map<string, number>()
@@ -101,9 +109,19 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   /** For each peer, the new statements found so far in a frame that is being processed in pieces. */
   const freshInFrame = new Map<NodeId, Publication[]>()
   let syncedAt = NEVER
+  let soughtAt = Number.NEGATIVE_INFINITY
+  /** When this node, if it is metered, last compared its table, and whether it has reason to do so again. */
+  const refreshed = { at: init.start as number, isWanted: false }
 
   const noteComparison = (now: Millis): void => {
     syncedAt = Math.min(syncedAt, puller.isDone() ? now : now + FIRST_SYNC_LIMIT_MS)
+  }
+  const refreshAt = (): number => {
+    if (!metered.isSelfMetered()) return NEVER
+    return refreshed.at + (refreshed.isWanted ? profile.syncInterval : meteredSyncMs(table.entries.size))
+  }
+  const refresh = (): void => {
+    refreshed.isWanted = true
   }
   const sendDigests = (peer: NodeId): void => init.sendAside(peer, { type: 'digest', digests: table.digests() })
   const learned = (now: Millis, count: number): void => {
@@ -127,14 +145,18 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     deferred.peers.add(peer)
     defer(now, EAGER_SYNC_MS)
   }
-  const syncSoon = (now: Millis): void => {
+  const beginRound = (now: Millis): void => {
     if (!deferred.randomPeer) defer(now, random.int(EAGER_SYNC_MS))
     deferred.randomPeer = true
+  }
+  const syncSoon = (now: Millis): void => {
+    beginRound(now)
+    refresh()
   }
   const compareDeferred = (): void => {
     const { peers, sources } = deferred
     const links = [...init.links().keys()]
-    const randomPeer = deferred.randomPeer ? random.pick(links) : undefined
+    const randomPeer = deferred.randomPeer ? random.pick(links.filter(peer => !metered.isMeteredLink(peer))) : undefined
     for (const peer of links)
       if (peer === randomPeer || peers.has(peer) || sources.size > (sources.has(peer) ? 1 : 0)) sendDigests(peer)
     deferred.at = NEVER
@@ -192,6 +214,8 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     if (verified.some(heard => isOutdated(record, heard)))
       send(peer, { type: 'items', items: [['record', record.bytes]], last: false })
     if (continues) return void freshInFrame.set(peer, fresh)
+    // A metered node would only send the statements back.
+    if (metered.isSelfMetered() && init.links().size === 1) return
     // The other neighbours may lack the new statements too. Gossip the statements if there are only a few, and
     // otherwise schedule a sync.
     if (fresh.length <= MAX_REGOSSIPED) for (const item of fresh) init.publish(...item)
@@ -205,6 +229,13 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     compare,
     learned,
     syncSoon,
+    refresh,
+    seekRefutation(now, since) {
+      const intervalMs = (profile.suspicionMult * profile.probeInterval) / SYNCS_PER_SUSPICION
+      if (now - Math.max(since, soughtAt) < intervalMs) return
+      soughtAt = now
+      beginRound(now)
+    },
     fetch(now, peer, node) {
       if (node === self || revoked.has(node) || !init.links().has(peer)) return
       const want = puller.ask(now, peer, { members: [node], documents: [] })
@@ -264,13 +295,17 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
       if (puller.missed(now)) syncSoon(now)
       if (now >= roundAt) {
         roundAt = now + profile.syncInterval / 2 + random.int(profile.syncInterval)
-        syncSoon(now)
+        beginRound(now)
+      }
+      if (now >= refreshAt()) {
+        Object.assign(refreshed, { at: now, isWanted: false })
+        for (const peer of init.links().keys()) if (metered.isMeteredLink(peer)) compare(now, peer)
       }
       if (now < deferred.at) return
       if (isCalm(now) || now >= deferred.latest) compareDeferred()
       else deferred.at = now + EAGER_SYNC_MS
     },
-    nextAt: () => Math.min(roundAt, deferred.at, puller.nextAt()),
+    nextAt: () => Math.min(roundAt, refreshAt(), deferred.at, puller.nextAt()),
   }
 }
 

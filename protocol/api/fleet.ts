@@ -28,6 +28,8 @@ export const infoSchema = z.object({
   version: z.string(),
   fleet: fleetId.nullable(),
   class: nodeClass,
+  /** True while the member's `metered` setting is in effect. */
+  metered: z.literal(true).optional(),
   zone: label,
   group: label,
   tags,

@@ -100,6 +100,8 @@ export const recordSchema = z.object({
   memory: counter.optional(),
   /** For class intermittent: how long the node may be offline before it is overdue, in milliseconds. */
   contactDeadline: counter.optional(),
+  /** For class intermittent: the node is on a metered link, and takes no part in routine gossip. */
+  metered: z.literal(true).optional(),
   /** The node's CERTIFICATE envelope. It lets peers verify the record even if they have never connected to the node. */
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),

@@ -43,6 +43,7 @@ const viewOf = (member: MemberSnapshot, me: MemberSnapshot | undefined, lead: nu
   addrs: member.addresses,
   status: member.status,
   class: member.class,
+  ...(member.metered && { metered: true }),
   zone: member.zone,
   group: member.group,
   tags: member.tags,

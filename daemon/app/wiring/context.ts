@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import type { Logger } from 'pino'
-import { type LaunchToken, type Millis, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
+import { type LaunchToken, type Millis, type NodeId, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
 import { createClock, wallClock, wholeMillis } from '../../base/clock.ts'
 import { tuneForFleetOf } from '../../base/large-fleet.ts'
 import type { DataDir } from '../../base/state/index.ts'
@@ -12,6 +12,7 @@ import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
 import { createInviteRegistry, createInvites, type Invites } from '../../cluster/invites/index.ts'
 import { takeDeltas } from '../../cluster/legacy/whole-messages.ts'
 import { createMemberDirectory } from '../../cluster/members/directory.ts'
+import { Metered } from '../../cluster/metered.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { createTimeCheck } from '../../cluster/time-check.ts'
 import { openTrust } from '../../cluster/trust/open.ts'
@@ -75,6 +76,17 @@ export async function createDaemonContext(
     inviteStatus: registry.status,
     onUse: use => invites.admitted(use),
   })
+  const metered = new Metered({
+    isWanted: config.metered,
+    directory,
+    network: () => network,
+    fleet: () => trust.demand().fleet,
+    log,
+  })
+  const polledPeers = (): (() => NodeId[]) => {
+    const filter = metered.pollFilter()
+    return () => filter(directory.alivePeers())
+  }
   const network: Network = createLibp2pNetwork({
     key: dataDir.key,
     listen: config.listen,
@@ -84,16 +96,17 @@ export async function createDaemonContext(
     lanOnly: config.lanOnly,
     relay: config.relay,
     addressesOf: node => directory.find(node)?.addresses ?? [],
+    metered,
     admission: trust,
     log,
   })
   const subscriptions = createSubscriptions()
   const syncRoll = createRollSync({ roll, network, random, log })
   subscriptions.links({ linkUp: syncRoll })
-  createTimeCheck({ network, peers: directory.alivePeers, latest, wall: wallClock, log })
+  createTimeCheck({ network, peers: polledPeers(), latest, wall: wallClock, log })
   const fleetClock = new FleetClock({
     network,
-    peers: directory.alivePeers,
+    peers: polledPeers(),
     expectsPeers: knownPeers > 0,
     wall: wallClock,
     monotonic: () => performance.now(),
@@ -152,6 +165,7 @@ export async function createDaemonContext(
       subscriptions,
       trust,
       directory,
+      metered,
       documents,
       audit,
       labels,

@@ -28,6 +28,7 @@ export async function createHostServices(
     directory: dataDir.path,
     network,
     alive: directory.alivePeers,
+    isMetered: id => directory.find(id)?.metered === true,
     nameOf: id => (id === network.self ? config.name : (directory.find(id)?.name ?? id)),
     note: audit.note,
     now,

@@ -101,6 +101,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     network,
     trust,
     db: dataDir.db,
+    polled: node.metered.pollFilter(),
     now: wallClock,
     latest,
     random,

@@ -6,6 +6,7 @@ import {
   type Delivered,
   type EventsEffect,
   type EventsInput,
+  type MeteredLinks,
 } from '../../../membership/index.ts'
 import {
   EVENT,
@@ -62,6 +63,7 @@ export interface EventsInit {
   readonly bus: EventBus
   /** True for a current or former member. */
   readonly knows: (node: NodeId) => boolean
+  readonly metered?: MeteredLinks
   /** This node founded the fleet and has not met another member yet. */
   readonly isFounder: boolean
   /** The data directory. */
@@ -103,6 +105,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     sign: trust.sign,
     open: verify,
     knows: init.knows,
+    metered: init.metered,
   })
 
   let hasHistory = !machine.state().fresh

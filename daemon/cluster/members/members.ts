@@ -4,6 +4,7 @@ import {
   changedRecord,
   createMembership,
   decodeGossip,
+  isMetered,
   type MemberEvent,
   type MemberSnapshot,
   type Membership,
@@ -56,6 +57,8 @@ export interface MemberReader
    * The state of the first member list sync since startup. `alone`: not synced, and no peer is connected or expected.
    */
   firstSync(): 'done' | 'pending' | 'alone'
+  /** Makes a metered host fetch the members' health reports soon. Any other host gets them by gossip. */
+  refresh(): void
 }
 
 /** Controls this node's own membership: publishing its state, joining and leaving. */
@@ -244,6 +247,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     firstSync() {
       if (machine.hasSynced(exactNow())) return 'done'
       return machine.links().length > 0 || exactNow() < expectsPeersUntil ? 'pending' : 'alone'
+    },
+    refresh() {
+      if (isMetered(own)) input({ type: 'refresh' })
     },
     knows: node => machine.knows(node),
     isRestored: node => machine.isRestored(node),

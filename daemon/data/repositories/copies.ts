@@ -142,7 +142,7 @@ export class Copies {
     const members = this.peers
       .members(this.repository.catalog.group)
       .filter(member => member.id !== network.self && !node.directory.isSpare(member))
-      .filter(member => (this.held.has(member.id) ? !this.isLost(member.id) : isReachable(member)))
+      .filter(member => (this.held.has(member.id) ? !this.isLost(member.id) : isReachable(member) && !member.metered))
     // Take the first hosts of each zone in turn, so that no zone is left out.
     const seen = new Map<string, number>()
     const ranked = members.map(member => {

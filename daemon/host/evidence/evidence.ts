@@ -80,6 +80,8 @@ export async function createEvidence(init: {
   readonly network: Network
   /** The live members, in any order. */
   readonly alive: () => readonly NodeId[]
+  /** Metered hosts are given no copies. */
+  readonly isMetered?: (node: NodeId) => boolean
   readonly nameOf: (node: NodeId) => string
   readonly note: AuditWriter
   readonly now: () => Millis
@@ -134,7 +136,7 @@ export async function createEvidence(init: {
     if (bytes === undefined) return void lacking.delete(digest)
     for (const node of init.alive()) {
       if (holders.size >= COPIES) break
-      if (holders.has(node) || node === network.self) continue
+      if (holders.has(node) || node === network.self || init.isMetered?.(node)) continue
       try {
         await KEEP.call(network, node, bytes, limit(stopping.signal))
         holders.add(node)

@@ -40,12 +40,16 @@ export class SecretPeers {
     return this.init.roster.all().filter(member => member.group === group && member.status !== 'left')
   }
 
-  /** The other members of a group that can be asked now, in random order. */
+  /** The other members of a group that can be asked now, in random order but with metered hosts last. */
   askable(group: string): MemberSnapshot[] {
     const others = this.members(group).filter(
       each => each.id !== this.self && isReachable(each) && capabilitiesOf(each).holdsSecrets,
     )
-    return this.random.shuffle(others)
+    return this.random.shuffle(others).sort((a, b) => Number(a.metered ?? false) - Number(b.metered ?? false))
+  }
+
+  isMetered(node: NodeId): boolean {
+    return this.init.roster.find(node)?.metered === true
   }
 
   groupOf(node: NodeId): string | undefined {

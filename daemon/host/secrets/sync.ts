@@ -21,6 +21,8 @@ const GATHER_MS = 500
 const RETRY_MS = [1_000, 4_000, 16_000]
 /** The interval between periodic sync rounds. A host without secrets skips them. */
 const IDLE_MS = 5 * 60_000
+/** A round dials other members, so a metered host makes one a day. */
+const METERED_IDLE_ROUNDS = (24 * 3_600_000) / IDLE_MS
 /** How many random members a round queries. */
 const FANOUT = 3
 
@@ -51,7 +53,11 @@ export class Sync implements ReplicatedSet {
   }
 
   start(): void {
-    this.idle = setInterval(() => this.spread(), IDLE_MS).unref()
+    const { peers } = this.init
+    let rounds = 0
+    this.idle = setInterval(() => {
+      if (++rounds % METERED_IDLE_ROUNDS === 0 || !peers.isMetered(peers.self)) this.spread()
+    }, IDLE_MS).unref()
     this.rounds.start().request()
   }
 
@@ -82,8 +88,10 @@ export class Sync implements ReplicatedSet {
     const named = new Set(statements.flatMap(({ body }) => body.hosts))
     for (const group of new Set([this.init.group(), ...statements.map(({ body }) => body.group)])) {
       const askable = peers.askable(group).map(({ id }) => id)
+      // A metered host that has something new says so in its own round.
+      const sampled = askable.filter(id => !peers.isMetered(id) || peers.isMetered(peers.self))
       // Also pick one host from the secrets' `hosts` lists: a random sample could miss the few authorized members.
-      const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
+      const random = isSampling ? [...sampled.slice(0, FANOUT), sampled.find(id => named.has(id))] : []
       yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
     // Include peers whose member records have not arrived yet. A sync with such a peer fails, but the failure causes a

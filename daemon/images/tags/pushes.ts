@@ -71,6 +71,8 @@ export interface Pushes {
 }
 
 export interface PushesInit {
+  /** Returns those of the neighbours that a periodic sync may ask now. */
+  polled(peers: readonly NodeId[]): readonly NodeId[]
   readonly network: Network
   readonly trust: Pick<Trust, 'authority' | 'demand' | 'sign' | 'credentials'>
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
@@ -182,7 +184,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const syncWith = (peer: NodeId | undefined): void => {
     if (peer !== undefined && !rounds.isBusy && trust.authority() !== undefined) rounds.request(peer)
   }
-  const timer = setInterval(() => syncWith(init.random.shuffle([...network.links()])[0]), SYNC_INTERVAL_MS)
+  const timer = setInterval(() => syncWith(init.random.pick(init.polled(network.links()))), SYNC_INTERVAL_MS)
 
   return {
     async publish({ repository, reference, pushed }) {

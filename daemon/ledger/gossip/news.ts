@@ -78,12 +78,8 @@ export class GroupNews {
   }
 
   /** Asks one neighbour for a ledger value that is newer than `known`. */
-  async askNeighbour(
-    known: Position,
-    signal: AbortSignal,
-    peer: NodeId | undefined = this.#context.random.pick(this.#context.members.neighbours()),
-  ): Promise<SignedValue | undefined> {
-    return peer === undefined ? undefined : this.#ask(peer, known, signal)
+  askNeighbour(known: Position, signal: AbortSignal, peer: NodeId): Promise<SignedValue | undefined> {
+    return this.#ask(peer, known, signal)
   }
 
   /**

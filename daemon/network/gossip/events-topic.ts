@@ -13,6 +13,9 @@ const schema = z.tuple([
 
 export const encodeEvents = (kind: EventsKind, statement: Uint8Array): Uint8Array => encode([kind, statement])
 
+/** Throws if the message is malformed. */
+export const eventsKindOf = (message: Uint8Array): EventsKind => schema.parse(decode(message, LIMITS.gossip))[0]
+
 /** Dispatches a gossiped message by kind. A malformed one lowers its sender's score; an unhandled kind does not. */
 export function dispatchEvents(message: Uint8Array, takers: EventsHandlers): GossipVerdict {
   let kind: EventsKind

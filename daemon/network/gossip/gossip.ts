@@ -4,10 +4,12 @@ import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
+import { untilAborted } from '../../base/time-limit.ts'
 import type { Session, SessionHandler, Sessions } from '../admission/sessions.ts'
 import type { Libp2pNode, NodeComponents } from '../libp2p/node.ts'
+import { sendFrame } from '../libp2p/patches/index.ts'
 import { silentLogger } from '../libp2p/silent-logger.ts'
-import type { GossipVerdict, Topic } from '../network.ts'
+import { type GossipVerdict, type MeteredNetwork, type Topic, UNMETERED } from '../network.ts'
 import { createGossipBacklog } from './backlog.ts'
 import { CHOKE_TOPIC, textOfId } from './choking.ts'
 import { forwardWithoutDuplicates } from './forwarding.ts'
@@ -24,6 +26,8 @@ export interface Gossip {
   join(session: Session): void
   leave(session: Session): void
   publish(topic: Topic, message: Uint8Array): void
+  /** Subscribes to every topic, or to none if this host is metered. */
+  resubscribe(): void
   stop(): Promise<void>
 }
 
@@ -36,8 +40,6 @@ export function topicName(fleet: string, topic: Topic): string {
 
 /** The maximum size of a gossipsub frame, which holds several messages when a peer requests missed ones. */
 const MAX_RPC_BYTES = 4 * 1024 * 1024
-/** How long a gossip stream waits for its peer's link to come up. */
-const JOIN_TIMEOUT_MS = 5_000
 /** After a peer's gossip stream ends, how long to wait for the connection to close by itself before aborting it. */
 const CLOSE_GRACE_MS = 1_000
 /**
@@ -84,6 +86,7 @@ export async function createGossip(
   fleet: string,
   deliver: (topic: Topic, message: Uint8Array, from: NodeId) => GossipVerdict,
   log: Logger,
+  metered: MeteredNetwork = UNMETERED,
 ): Promise<Gossip> {
   const names = new Map(TOPICS.map(topic => [topicName(fleet, topic), topic]))
   const allowedTopics = [...names.keys(), CHOKE_TOPIC]
@@ -130,18 +133,30 @@ export async function createGossip(
   restWhileQuiet(pubsub)
   await pubsub.start()
   const admit = createGossipBacklog()
+  // gossipsub validates a message of a topic that it has not subscribed to, and that is where messages are delivered.
+  const passToMetered = (topic: Topic, data: Uint8Array, verdict: GossipVerdict, from?: NodeId): GossipVerdict => {
+    for (const peer of verdict === 'reject' ? [] : metered.recipients(topic, data, verdict === 'accept'))
+      if (peer !== from)
+        sendFrame(pubsub, peer, { subscriptions: [], messages: [{ topic: topicName(fleet, topic), data }] })
+    return verdict
+  }
+  const resubscribe = (): void => {
+    for (const name of names.keys()) pubsub[metered.isSelfMetered() ? 'unsubscribe' : 'subscribe'](name)
+  }
   for (const [name, topic] of names) {
     pubsub.topicValidators.set(name, (from, { data }) => {
       if (data.byteLength === 0 || data.byteLength > LIMITS.gossip) return TopicValidatorResult.Reject
       const peer = from.toString() as NodeId
-      return admit(peer, data.byteLength, () => resultOf(deliver(topic, data, peer))) ?? TopicValidatorResult.Ignore
+      const validate = () => resultOf(passToMetered(topic, data, deliver(topic, data, peer), peer))
+      return admit(peer, data.byteLength, validate) ?? TopicValidatorResult.Ignore
     })
-    pubsub.subscribe(name)
   }
+  resubscribe()
 
   return {
     join: gate.join,
     leave: gate.leave,
+    resubscribe,
     publish(topic, message) {
       if (message.byteLength === 0 || message.byteLength > LIMITS.gossip)
         throw new FleetError(
@@ -151,6 +166,7 @@ export async function createGossip(
       pubsub
         .publish(topicName(fleet, topic), message)
         .catch(error => log.debug({ topic, reason: String(error) }, 'failed to publish a gossip message'))
+      passToMetered(topic, message, 'accept')
     },
     stop: () => pubsub.stop(),
   }
@@ -174,7 +190,7 @@ function resultOf(verdict: GossipVerdict): TopicValidatorResult {
 function gatedRegistrar(real: Registrar, sessions: Sessions) {
   const topologies = new Map<string, { protocol: string; topology: Topology }>()
   const over = new Map<NodeId, Session>()
-  const waiting = new Map<Session, () => void>()
+  const waiting = new WeakMap<Session, PromiseWithResolvers<void>>()
   let ids = 0
 
   const registrar: Registrar = {
@@ -210,19 +226,15 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
       await handler({ connection: session.connection, stream })
     }
 
-  /** Waits for the session's link to come up. The peer's end may come up first, so gossip can arrive slightly early. */
-  const untilJoined = (session: Session) =>
-    new Promise<void>((resolve, reject) => {
-      if (over.get(session.peer) === session) return resolve()
-      const timer = setTimeout(() => {
-        waiting.delete(session)
-        reject(new Error('refused gossip from a peer: no membership link to it was opened in time'))
-      }, JOIN_TIMEOUT_MS)
-      waiting.set(session, () => {
-        clearTimeout(timer)
-        resolve()
-      })
-    })
+  /**
+   * Waits for the session's link to come up, since the peer's end may come up first. There is no time limit, because
+   * gossipsub would not open its stream again.
+   */
+  async function untilJoined(session: Session): Promise<void> {
+    if (over.get(session.peer) === session) return
+    const joined = waiting.getOrInsertComputed(session, () => Promise.withResolvers<void>())
+    await untilAborted(joined.promise, session.closed)
+  }
 
   /**
    * Returns the topologies without duplicates. gossipsub registers the same topology for each of its protocols, but
@@ -234,7 +246,7 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
     registrar,
     join(session: Session): void {
       over.set(session.peer, session)
-      waiting.get(session)?.()
+      waiting.get(session)?.resolve()
       waiting.delete(session)
       for (const topology of distinct()) topology.onConnect?.(session.connection.remotePeer, session.connection)
     },

@@ -18,7 +18,14 @@ import { type Connections, createConnections } from '../links/connections.ts'
 import { canDialBack } from '../links/dial.ts'
 import { createLinks, type Links } from '../links/links.ts'
 import { createPresence, type Presence } from '../links/presence.ts'
-import type { Admission, Channel, Network, NetworkEvents } from '../network.ts'
+import {
+  type Admission,
+  type Channel,
+  type MeteredNetwork,
+  type Network,
+  type NetworkEvents,
+  UNMETERED,
+} from '../network.ts'
 import { isRelayed, type Relaying, startRelaying } from '../relay/index.ts'
 import { ask, type SessionRequestHandler, serveRequests } from '../rpc/rpc.ts'
 import { acceptFrom, openOver } from '../streams/channels.ts'
@@ -41,6 +48,7 @@ export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly relay: boolean
   /** Returns the addresses in a member's record. They are used to discover relays. */
   readonly addressesOf?: (node: NodeId) => readonly Address[]
+  readonly metered?: MeteredNetwork
   readonly admission: Admission
   readonly log: Logger
 }
@@ -67,7 +75,7 @@ interface Running {
 
 /** The `Network` of a daemon, over libp2p: TCP, noise, yamux, gossipsub and mDNS. */
 export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
-  const { key, admission, log, lanOnly, mdns } = options
+  const { key, admission, log, lanOnly, mdns, metered = UNMETERED } = options
   const self = nodeIdOf(key.publicKey)
   const boot = randomBytes(8).toString('hex')
   const requestHandlers = new Map<string, SessionRequestHandler>()
@@ -128,9 +136,21 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         bulk,
         relaying,
         endpointsOf,
+        isMeteredLink: metered.isMeteredLink,
       })
       const fleet = (): string | undefined => running && admission.credentials()?.fleet
-      const presence = createPresence({ node, sessions, linked, events, mdns, lanOnly, log, fleet, addresses: direct })
+      const presence = createPresence({
+        node,
+        sessions,
+        linked,
+        events,
+        metered,
+        mdns,
+        lanOnly,
+        log,
+        fleet,
+        addresses: direct,
+      })
       const own = createOwnAddresses(options, log)
       running = { node, own, unwatch, sessions, links, bulk, events, relaying, connections, presence }
       // Listen last, so that no peer connects before everything is ready.
@@ -171,6 +191,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       sessions,
       direct,
       linked: () => linked.values(),
+      isMetered: metered.isSelfMetered,
       addressesOf: options.addressesOf ?? (() => []),
       connect: async (peer, at) => use().connections.connect(peer, at, timeLimit(2 * LIMITS.admission)),
       request: async (peer, service, body, signal) =>

@@ -30,6 +30,10 @@ export interface Libp2pNode {
   readonly components: NodeComponents
 }
 
+/** How long a connection may be silent. This outlasts two keepalives of a metered host. */
+const SILENCE_MS = 10 * 60_000
+const INACTIVITY = { inboundSocketInactivityTimeout: SILENCE_MS, outboundSocketInactivityTimeout: SILENCE_MS }
+
 /**
  * Starts a passive libp2p node (no identify, pings, automatic dials or peer store) that is not yet listening.
  * Connections that start with a TLS handshake go to `onTls`.
@@ -49,7 +53,7 @@ export async function createNode(options: NodeOptions, onTls: (socket: Socket) =
     transports: [
       given => {
         components = given
-        return sharedPort(withConnectTimeout(tcp()(given)), onTls)
+        return sharedPort(withConnectTimeout(tcp(INACTIVITY)(given)), onTls)
       },
     ],
     connectionProtector: () => limitedProtector({ protect }),

@@ -46,6 +46,7 @@ interface ConnectionsInit {
   readonly bulk: Bulk
   readonly relaying: Relaying | undefined
   readonly endpointsOf: FindEndpoints
+  readonly isMeteredLink: (peer: NodeId) => boolean
 }
 
 export function createConnections(init: ConnectionsInit): Connections {
@@ -53,7 +54,7 @@ export function createConnections(init: ConnectionsInit): Connections {
   const { libp2p } = init.node
   /** The dial in progress for each node, so that concurrent callers can share it. */
   const dialing = new Map<NodeId, { readonly attempt: Promise<unknown>; readonly at: readonly Address[] }>()
-  const sweep = setInterval(() => closeIdle(sessions, links, bulk), IDLE_SWEEP_MS)
+  const sweep = setInterval(() => closeIdle(init), IDLE_SWEEP_MS)
   sweep.unref()
 
   /** Returns an admitted connection to `node`, dialling the addresses in `at` if there is none. */
@@ -172,14 +173,15 @@ const idle = new WeakSet<Session>()
 
 /**
  * Closes connections that have been unused for two sweeps, and sends a keepalive on those in use. Without it, libp2p's
- * TCP transport would drop a connection after two silent minutes, even while the associated bulk connections are busy.
+ * TCP transport would drop a silent connection, even while the associated bulk connections are busy. A metered host keeps
+ * its link alive with its own probes.
  */
-function closeIdle(sessions: Sessions, links: Links, bulk: Bulk): void {
+function closeIdle({ sessions, links, linked, bulk, isMeteredLink }: ConnectionsInit): void {
   for (const session of [...sessions.all()]) {
     const used = links.has(session.peer) || session.connection.streams.length > 0 || bulk.uses(session)
     if (used) {
       idle.delete(session)
-      session.beat()
+      if (linked.get(session.peer) !== session || !isMeteredLink(session.peer)) session.beat()
     } else if (idle.has(session)) session.close()
     else idle.add(session)
   }

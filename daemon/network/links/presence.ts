@@ -4,7 +4,7 @@ import type { Session, Sessions } from '../admission/sessions.ts'
 import { createGossip, type Gossip } from '../gossip/gossip.ts'
 import type { Libp2pNode } from '../libp2p/node.ts'
 import { announce } from '../mdns/mdns.ts'
-import type { NetworkEvents } from '../network.ts'
+import type { MeteredNetwork, NetworkEvents } from '../network.ts'
 
 /** The services that depend on the fleet id: gossip and mDNS. */
 export interface Presence {
@@ -19,6 +19,7 @@ interface PresenceInit {
   readonly sessions: Sessions
   readonly linked: ReadonlyMap<NodeId, Session>
   readonly events: NetworkEvents
+  readonly metered: MeteredNetwork
   readonly mdns: boolean
   readonly lanOnly: boolean
   readonly log: Logger
@@ -27,20 +28,20 @@ interface PresenceInit {
 }
 
 export function createPresence(init: PresenceInit): Presence {
-  const { node, sessions, linked, events, lanOnly, addresses, log } = init
+  const { node, sessions, linked, events, metered, lanOnly, addresses, log } = init
   let current: { readonly fleet: string; readonly gossip: Gossip; readonly stopMdns: () => Promise<void> } | undefined
   /** Serializes the updates. */
   let updates: Promise<void> = Promise.resolve()
 
   async function update(): Promise<void> {
     const fleet = init.fleet()
-    if (current?.fleet === fleet) return
+    if (current?.fleet === fleet) return current?.gossip.resubscribe()
     const old = current
     current = undefined
     await old?.stopMdns()
     await old?.gossip.stop()
     if (fleet === undefined) return
-    const gossip = await createGossip(node, sessions, fleet, events.gossip, log)
+    const gossip = await createGossip(node, sessions, fleet, events.gossip, log, metered)
     const stopMdns = init.mdns
       ? await announce({
           node,
@@ -50,6 +51,7 @@ export function createPresence(init: PresenceInit): Presence {
           discovered: events.discovered,
           log,
           linked: () => linked.size > 0,
+          isSilent: () => metered.isSelfMetered() && [...linked.keys()].some(metered.isMeteredLink),
         })
       : async () => {}
     current = { fleet, gossip, stopMdns }

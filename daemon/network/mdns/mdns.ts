@@ -65,7 +65,7 @@ export function createDiscovery(
 }
 
 /** Rate-limits mDNS queries and answers according to the number of hosts seen. */
-export function createMdnsLimiter(random: () => number, linked: () => boolean) {
+export function createMdnsLimiter(random: () => number, linked: () => boolean, isSilent = (): boolean => false) {
   const seen = new Set<NodeId>()
   let askedAt = Number.NEGATIVE_INFINITY
   return {
@@ -74,7 +74,7 @@ export function createMdnsLimiter(random: () => number, linked: () => boolean) {
     },
     /** Whether to send a query that is due at `now` (milliseconds on any clock). */
     mayAsk(now: number): boolean {
-      if (linked() && now - askedAt < seen.size * QUERY_PER_HOST_MS) return false
+      if (isSilent() || (linked() && now - askedAt < seen.size * QUERY_PER_HOST_MS)) return false
       askedAt = now
       return true
     },
@@ -86,6 +86,8 @@ export interface Announcement {
   readonly node: Libp2pNode
   /** Whether this node has any link to the fleet. */
   readonly linked: () => boolean
+  /** Whether to send no queries, which a mobile network would charge for. */
+  readonly isSilent: () => boolean
   readonly fleet: string
   /** Skip interfaces that have a public address. */
   readonly lanOnly: boolean
@@ -100,7 +102,7 @@ export interface Announcement {
  */
 export async function announce(init: Announcement): Promise<() => Promise<void>> {
   const { node, fleet, lanOnly, addresses, log } = init
-  let limiter = createMdnsLimiter(Math.random, init.linked)
+  let limiter = createMdnsLimiter(Math.random, init.linked, init.isSilent)
   const discovery = createDiscovery(node, fleet, addresses, (peer, found) => {
     limiter.saw(peer)
     init.discovered(peer, found)
@@ -108,7 +110,7 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
   replaceMdnsSocket(discovery, () => multicastOnAllInterfaces(limiter, lanOnly, log))
   const startDiscovery = async (): Promise<void> => {
     // Reset the host count, since this may be a different LAN.
-    limiter = createMdnsLimiter(Math.random, init.linked)
+    limiter = createMdnsLimiter(Math.random, init.linked, init.isSilent)
     try {
       await start(discovery)
     } catch (error) {

@@ -9,7 +9,7 @@ export const REACH = 'reach'
 /** Delays before the first check, before confirming a failure, and between routine checks. */
 const FIRST_CHECK_MS = 2_000
 const CONFIRM_MS = 3_000
-const RECHECK_MS = 5 * 60_000
+const RECHECK_MS = { usually: 5 * 60_000, metered: 6 * 3_600_000 }
 /** The delay before retrying an unanswered check. It doubles each time, but routine checks still run on schedule. */
 const RETRY_MS = { first: 3_000, last: Number.POSITIVE_INFINITY }
 /** The number of peers asked to dial back in each round. */
@@ -35,6 +35,7 @@ export interface ReachabilityInit {
   readonly peers: () => readonly NodeId[]
   /** Asks a peer to dial us back. Rejects if it does not answer. */
   readonly ask: (peer: NodeId, signal: AbortSignal) => Promise<boolean>
+  readonly isMetered?: () => boolean
   /** Called when reachability changes. */
   readonly changed: (dialled: boolean) => void
 }
@@ -43,7 +44,7 @@ export interface ReachabilityInit {
  * Tracks whether other members can dial this node. The node counts as unreachable once any single peer fails to dial it
  * twice in a row. Other peers' successes do not override that, since those peers may be behind the same NAT.
  */
-export function createReachability({ peers, ask, changed }: ReachabilityInit): Reachability {
+export function createReachability({ peers, ask, isMetered, changed }: ReachabilityInit): Reachability {
   const stopping = new AbortController()
   let dialled = true
   let timer: NodeJS.Timeout | undefined
@@ -57,6 +58,10 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
    */
   const pending = new Map<NodeId, { readonly at: number; readonly unanswered: number }>()
 
+  const untilRoutineMs = (): number => {
+    const intervalMs = RECHECK_MS[isMetered?.() ? 'metered' : 'usually']
+    return intervalMs + randomInt(intervalMs / 5)
+  }
   const askIn = (ms: number, peer: NodeId, unanswered = 0): void =>
     void pending.set(peer, { at: performance.now() + ms, unanswered })
   const arm = (): void => {
@@ -66,7 +71,7 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
     timer = setTimeout(() => void round(), Math.max(0, Math.ceil(at - performance.now()))).unref()
   }
   const beginRoutine = (present: readonly NodeId[]): void => {
-    routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
+    routineAt = performance.now() + untilRoutineMs()
     // `failed` holds the peers that could not dial this node. Drop disconnected ones only in this periodic check. If
     // they were dropped on disconnect, a relay's restart would empty the set, and hosts behind NAT would seem
     // reachable.
@@ -109,7 +114,7 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   return {
     scheduleCheck(peer) {
       if (peer !== undefined) askIn(FIRST_CHECK_MS, peer)
-      const delayMs = peer === undefined ? FIRST_CHECK_MS : RECHECK_MS + randomInt(RECHECK_MS / 5)
+      const delayMs = peer === undefined ? FIRST_CHECK_MS : untilRoutineMs()
       routineAt = Math.min(routineAt, performance.now() + delayMs)
       arm()
     },

@@ -19,6 +19,8 @@ export interface RelayingInit extends RelayContext {
   readonly self: NodeId
   /** Returns the session of each peer that has a link. */
   readonly linked: () => Iterable<Session>
+  /** A metered host uses one relay, and rarely checks whether it still needs it. */
+  readonly isMetered: () => boolean
   /** The addresses in a member's record. */
   readonly addressesOf: (peer: NodeId) => readonly Address[]
   /** Opens a link to a peer. The membership overlay later closes the link, unless a relay reservation is using it. */
@@ -48,7 +50,7 @@ export interface Relaying {
 
 /** Acts as a relay while this node can be dialled, and uses other relays while it cannot. */
 export async function startRelaying(init: RelayingInit): Promise<Relaying> {
-  const { self, direct, linked, addressesOf, request, changed, log } = init
+  const { self, direct, linked, addressesOf, request, isMetered, changed, log } = init
   let dialled = true
   const dialledByUs = (): readonly Session[] =>
     [...linked()].filter(({ connection }) => connection.direction === 'outbound' && !isRelayed(connection))
@@ -59,8 +61,9 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   // Skip peers that need a relay themselves. A peer behind the same NAT as this node may agree to relay before it
   // detects that outside hosts cannot reach it.
   const candidates = (): readonly Session[] => dialledByUs().filter(({ peer }) => !needsRelay(addressesOf(peer)))
-  const reservations = createReservations({ self, circuits, candidates, changed, log })
+  const reservations = createReservations({ self, circuits, candidates, isMetered, changed, log })
   const reachability = createReachability({
+    isMetered,
     peers: () => dialledByUs().map(({ peer }) => peer),
     ask: async (peer, signal) => decodeReached(await request(peer, REACH, encodeAddresses(direct()), signal)),
     changed(now) {
@@ -75,6 +78,7 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const linkToRelay = (): void => {
     const peers = [...linked()].map(({ peer }) => peer)
     const isUrgent = !dialled && reservations.addresses().length === 0
+    if (isMetered() && !isUrgent) return
     const via = search(performance.now(), { advertised: peers.flatMap(addressesOf), linked: peers, isUrgent })
     if (via === undefined) return
     const { relay, at } = via

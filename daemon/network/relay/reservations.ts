@@ -32,12 +32,14 @@ export interface ReservationsInit {
   readonly circuits: Pick<Circuits, 'reserve'>
   /** Peers that we dialled and hold a link to, and that need no relay themselves. */
   readonly candidates: () => readonly Session[]
+  readonly isMetered?: () => boolean
   readonly changed: () => void
   readonly log: Logger
 }
 
 /** Holds reservations at a few relays while this node needs them. A reservation ends when its connection closes. */
-export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
+export function createReservations(init: ReservationsInit): Reservations {
+  const { self, circuits, candidates, isMetered, changed, log } = init
   const held = new Map<Session, readonly Address[]>()
   /**
    * When to renew or retry the reservation on each connection. On a new connection, a reservation is requested at once.
@@ -65,7 +67,7 @@ export function createReservations({ self, circuits, candidates, changed, log }:
     }
   }
   const isDue = (session: Session): boolean =>
-    (held.has(session) || held.size < RELAYS) && performance.now() >= (next.get(session)?.at ?? 0)
+    (held.has(session) || held.size < (isMetered?.() ? 1 : RELAYS)) && performance.now() >= (next.get(session)?.at ?? 0)
   const tend = (): void => {
     const usable = needed ? candidates() : []
     for (const session of held.keys()) {

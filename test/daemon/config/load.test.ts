@@ -76,6 +76,7 @@ describe('configuration sources', () => {
       tag: {},
       mdns: true,
       lanOnly: false,
+      metered: false,
       relay: true,
       profile: 'lan',
       api: [`unix:${config.dataDir}/fleetd.sock`],

@@ -8,7 +8,13 @@ import { applied, ledgerWith } from '../../rollout/ledger/formats.ts'
 test('a proposer gossips its committed value even if a refused proposal returned that value first', async () => {
   const value = { ...genesis('web', NODES.slice(0, 3)), version: 5 }
   const publish = vi.spyOn(ValuePublisher.prototype, 'publish').mockReturnValue()
-  const deps = { network: { self: NODES[0] }, now: () => NOW, log: { debug() {} }, onValue() {} }
+  const deps = {
+    network: { self: NODES[0] },
+    members: { pollFilter() {} },
+    now: () => NOW,
+    log: { debug() {} },
+    onValue() {},
+  }
   const ledger = new GroupLedger('web', deps as never)
   let known = { ...value, version: 4 }
   Object.assign(ledger, {
@@ -43,11 +49,16 @@ function follower(value: LedgerValue, answer: () => Promise<object | undefined> 
   onTestFinished(() => void vi.useRealTimers())
   const deps = {
     network: { self: NODES[3] },
-    random: { int: () => 1 },
+    random: { int: () => 1, pick: ([first]) => first },
     stopping: {},
     onValue() {},
     log: { debug() {} },
-    members: { isGroup: () => true, isOldRelease: () => false },
+    members: {
+      isGroup: () => true,
+      isOldRelease: () => false,
+      neighbours: () => [NODES[4]],
+      pollFilter: () => all => all,
+    },
     plans: new Map(),
   }
   const asked: string[] = []

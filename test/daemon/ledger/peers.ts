@@ -83,6 +83,7 @@ export function ledgerPeers(policy = {}) {
         isGroup: group => group !== 'made-up',
         addresses: () => [],
         neighbours: others,
+        pollFilter: () => peers => peers,
         alive: others,
         isAlive: isUp,
         isDown: node => !isUp(node),

@@ -57,6 +57,7 @@ beforeEach(() => {
         size: () => world.members,
         subjects: () => world.subjects,
         attachments: () => world.attachments,
+        isMetered: () => false,
         observers: () => world.observers,
         relays: () => world.relays,
       },

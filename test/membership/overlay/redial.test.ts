@@ -94,3 +94,20 @@ test('clears the member list after a long host suspend, but not a short one', ()
   expect(one.machine.knows(steady)).toBe(true)
   expect(one.machine.invariants()).toEqual([])
 })
+
+test('a device that finds only another device at its join address pauses before it dials that again', () => {
+  const at = '/ip4/10.0.0.2/tcp/7946' as Address
+  const peer = nodeNumber(1)
+  const ship = bench({ record: record(nodeNumber(0), { class: 'intermittent' }).body })
+  ship.hear({ kind: 'record', statement: record(peer, { class: 'intermittent' }) })
+  ship.give({ type: 'join', peer: undefined, addresses: [at] })
+  let dials = 0
+  for (let seconds = 0; seconds < 100; seconds++) {
+    if (calls(ship.pass(1_000), at) === 0) continue
+    dials += 1
+    ship.give({ type: 'linkUp', peer })
+  }
+  expect(dials).toBe(2)
+  ship.give({ type: 'linkDown', peer })
+  expect(calls(ship.pass(1_000), at)).toBe(1)
+})

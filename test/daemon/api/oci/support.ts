@@ -133,6 +133,7 @@ export async function registryWorld(
         credentials: () => ({ fleet: of.id, certificate }),
       },
       db,
+      polled: peers => peers,
       now,
       latest: now,
       random,

@@ -25,6 +25,7 @@ const opened = (put = db.put): Promise<Pushes> =>
       credentials: () => ({ fleet: of.id, certificate }),
     },
     db: { ...db, put },
+    polled: peers => peers,
     now: () => millis(now),
     latest: () => millis(now),
     random: seededRandom(1),
