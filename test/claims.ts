@@ -12,7 +12,7 @@ export const CLAIMS: Readonly<Record<string, readonly string[]>> = {
   'Hosts that were off catch up': ['process/convergence/hosts.test.ts'],
   'cloud machines': ['netns/unattended/cloud.long.ts'],
   'physical machines': ['process/machines/bad-systems.long.ts'],
-  'sites without internet': ['netns/unattended/site.long.ts', 'netns/lan-only.test.ts'],
+  'sites without internet': ['docs/guides.long.ts', 'netns/lan-only.test.ts'],
   'devices that are mostly offline': ['process/apps/devices.long.ts'],
   'a private address': ['netns/private-network/stacks.test.ts'],
   'a domain with HTTPS': ['netns/domains/acme.test.ts'],

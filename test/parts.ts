@@ -48,12 +48,17 @@ export const PART_NAMES: readonly string[] = Object.keys(PARTS)
 export const filesOf = (part: string): string[] =>
   SLOW_FILES.filter(file => PART_NAMES.find(name => PARTS[name]!.test(file)) === part)
 
-/** The slow test files that CI runs. Of the .long.ts files, these are the ones above, the claims' and test/compat. */
+/** The .long.ts files of test/compat that cover a stored format. The others cover corner cases of mixed fleets. */
+const FORMATS = ['bundles', 'image-volumes', 'ledger-format', 'local-ledger', 'newer-release', 'registry'].map(
+  name => `test/compat/${name}.long.ts`,
+)
+
+/** The slow test files that CI runs. Of the .long.ts files, these are the ones above and the claims'. */
 export const CI_FILES: readonly string[] = [
   ...new Set([
     ...FIRST_IN_CI,
     ...Object.values(CLAIMS).flatMap(files => files.map(file => `test/${file}`)),
-    ...filesOf('compat'),
+    ...FORMATS,
     ...SLOW_FILES.filter(file => file.endsWith('.test.ts')),
   ]),
 ]

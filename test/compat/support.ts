@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
 import type { MembersResult, MemberView } from '../../protocol/index.ts'
-import type { CtlResult, Daemon, Sandbox } from '../support/daemons.ts'
+import { COMPILE_CACHE, type CtlResult, type Daemon, type Sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -18,8 +18,11 @@ export function operator(fleetctl: string, box: Sandbox, daemon: Daemon, key: st
   const run = (...args: string[]): Promise<CtlResult> =>
     new Promise(done => {
       const line = [fleetctl, '--api', `unix:${daemon.socket}`, '--key', key, ...args]
-      execFile(process.execPath, line, { cwd: box.dir }, (error, stdout, stderr) =>
-        done({ code: error === null ? 0 : Number(error.code ?? 1), stdout, stderr }),
+      execFile(
+        process.execPath,
+        line,
+        { cwd: box.dir, env: { ...process.env, NODE_COMPILE_CACHE: COMPILE_CACHE } },
+        (error, stdout, stderr) => done({ code: error === null ? 0 : Number(error.code ?? 1), stdout, stderr }),
       )
     })
   return {

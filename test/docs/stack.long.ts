@@ -64,7 +64,7 @@ describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', () => {
     expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')
   })
 
-  test('no database listens on a public address, and only its own stack reaches it', async () => {
+  test.runIf(FULL)('no database listens on a public address, and only its own stack reaches it', async () => {
     const listening = async (name: string) =>
       (await type('ss -Hltn sport = :5432', hosts.computers.get(name))).match(/\S+(?=:5432)/g)
     const [prod1, prod2, staging1] = await Promise.all(NAMES.map(listening))
@@ -79,7 +79,7 @@ describe.skipIf(lacks(...STACK_NEEDS))('examples/stack', () => {
     expect(await from('ingress', 'prod')).toContain('no response')
   })
 
-  test('a deploy gives the database a new password', async () => {
+  test.runIf(FULL)('a deploy gives the database a new password', async () => {
     await type(`echo "it's new" | fleetctl secret set PGPASSWORD --group staging`)
     await type('fleetctl deploy examples/stack/db.yaml --env staging --version v1')
     expect(await sql('staging', 'SELECT count(*) FROM orders_order')).toBe('1')

@@ -175,31 +175,28 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
       expect(host.run('journalctl', '-u', 'fleetd', '-o', 'cat')).not.toContain('the private network is broken')
   })
 
-  // compose-guide.long.ts also has an ingress that is a container.
-  test.for(FULL ? ['container', 'program'] : ['program'])(
-    'a domain is served by an ingress that is a %s',
-    async kind => {
-      const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
-      put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)
-      const run = {
-        command: './busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:3000',
-        network: 'private',
-        services: { site: { port: 3000, drain: '10ms' } },
-        checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:3000', interval: '1s' }],
-        domains: ['site.internal'],
-      }
-      const file = { name: 'site', source: '.', placement: { hosts: ['beta'] }, run, rollout: { minHealthy: '200ms' } }
-      put(alpha, 'root/site/deploy.yaml', stringify(file))
-      await alpha.shell('cp busybox site; echo welcome >site/index.html')
-      const caddy = kind === 'program' ? './caddy' : 'oci-archive:/root/caddy'
-      expect(await alpha.shell(`fleetctl deploy site --caddy ${caddy}`)).toMatch(/^https:\/\/site\.internal$/m)
-      for (const host of [alpha, beta]) {
-        const curl = 'curl -sk --noproxy * --max-time 9 --connect-to ::127.0.0.1: https://site.internal/'.split(' ')
-        expect(String(execFileSync('nsenter', ['-t', host.pid(), '-n', ...curl]))).toBe('welcome\n')
-      }
-      await alpha.shell('fleetctl undeploy site; fleetctl undeploy ingress')
-    },
-  )
+  // compose-guide.long.ts also has an ingress under the package's unit.
+  test.runIf(FULL).for(['container', 'program'])('a domain is served by an ingress that is a %s', async kind => {
+    const image = () => busyboxImage(hostProgram(CADDY), { Env: ['PATH=/bin:/usr/bin'], Cmd: ['caddy'] })
+    put(alpha, 'root/caddy', kind === 'program' ? readFileSync(CADDY) : await tarOf(await image()), 0o755)
+    const run = {
+      command: './busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:3000',
+      network: 'private',
+      services: { site: { port: 3000, drain: '10ms' } },
+      checks: [{ tcp: '${FLEET_PRIVATE_ADDRESS}:3000', interval: '1s' }],
+      domains: ['site.internal'],
+    }
+    const file = { name: 'site', source: '.', placement: { hosts: ['beta'] }, run, rollout: { minHealthy: '200ms' } }
+    put(alpha, 'root/site/deploy.yaml', stringify(file))
+    await alpha.shell('cp busybox site; echo welcome >site/index.html')
+    const caddy = kind === 'program' ? './caddy' : 'oci-archive:/root/caddy'
+    expect(await alpha.shell(`fleetctl deploy site --caddy ${caddy}`)).toMatch(/^https:\/\/site\.internal$/m)
+    for (const host of [alpha, beta]) {
+      const curl = 'curl -sk --noproxy * --max-time 9 --connect-to ::127.0.0.1: https://site.internal/'.split(' ')
+      expect(String(execFileSync('nsenter', ['-t', host.pid(), '-n', ...curl]))).toBe('welcome\n')
+    }
+    await alpha.shell('fleetctl undeploy site; fleetctl undeploy ingress')
+  })
 
   test('the daemon can change no other kernel settings, and apps can use none of what it has gained', () => {
     const writable = ['net/ipv4/conf/lo/route_localnet', 'net/ipv4/ip_forward', 'net/ipv6/conf/lo/mtu', 'kernel/panic']
@@ -215,7 +212,7 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
     expect(canWrite(...AS_NOBODY)).toEqual([])
   })
 
-  test("the daemon adds its rule with iptables' legacy variant too", async () => {
+  test.runIf(FULL)("the daemon adds its rule with iptables' legacy variant too", async () => {
     beta.run('sh', '-ec', 'iptables-legacy -A INPUT -p tcp --dport 9 -j DROP; rm /run/xtables.lock')
     // As at boot.
     beta.run('systemd-tmpfiles', '--create', '--prefix=/run')
@@ -228,7 +225,7 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
     }
   })
 
-  test('the unprivileged mode removes the network, and the root mode brings it back', async () => {
+  test.runIf(FULL)('the unprivileged mode removes the network, and the root mode brings it back', async () => {
     for (const host of [alpha, beta]) {
       expect(leftovers(host).join('\n')).toMatch(/fleetd-wg.*proto 194.*table ip fleetd.*0x1000000/s)
       await host.shell(`${SET_MODE} unprivileged`)
@@ -302,39 +299,45 @@ describe.skipIf(lacks(...NEEDS))('the private network on Debian', { timeout: 400
     for (const other of OTHERS_ON_ALPHA) expect(networkState(alpha)).toContain(other)
   })
 
-  test('a reinstalled package brings the network back, and removing it from a running daemon leaves nothing', async () => {
-    await alpha.shell('dpkg -i new.deb; /usr/share/fleetd/set-resolver on')
-    await expect.poll(fromAlpha, SOON).toBe('on-beta')
-    await expect.poll(fromBeta, SOON).toBe('on-alpha')
-    await alpha.shell('dpkg --remove fleetd')
-    expect(leftovers(alpha)).toEqual([])
-  })
+  test.runIf(FULL)(
+    'a reinstalled package brings the network back, and removing it from a running daemon leaves nothing',
+    async () => {
+      await alpha.shell('dpkg -i new.deb; /usr/share/fleetd/set-resolver on')
+      await expect.poll(fromAlpha, SOON).toBe('on-beta')
+      await expect.poll(fromBeta, SOON).toBe('on-alpha')
+      await alpha.shell('dpkg --remove fleetd')
+      expect(leftovers(alpha)).toEqual([])
+    },
+  )
 
-  test('removal cuts off the containers of an engine that does not answer, and a purge removes them', async () => {
-    const address = beta
-      .run(
-        'sh',
-        '-ec',
-        'docker inspect --format "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}" $(docker ps -q)',
-      )
-      .trim()
-    put(beta, 'etc/docker/daemon.json', '{ "live-restore": true }')
-    beta.run('systemctl', 'reload', 'docker')
-    await expect.poll(() => beta.run('docker', 'info'), SOON).toContain('Live Restore Enabled: true')
-    await beta.shell('systemctl stop fleetd; systemctl stop docker.socket docker')
-    expect(get(beta, `http://${address}:3000/`)).toBe('on-beta')
-    expect(await beta.shell('dpkg --remove fleetd')).toContain('cannot list the networks of docker')
-    expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
-    expect(leftovers(beta).filter(line => !DOCKERS_OWN.test(line))).toEqual([])
-    beta.run('ip', 'link', 'show', 'docker0')
-    await beta.shell('systemctl start docker')
-    expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
-    await beta.shell('dpkg --purge fleetd')
-    expect(leftovers(beta)).toEqual([])
-    expect(beta.run('iptables', '-S', 'FORWARD')).toContain('-j DOCKER-USER')
-  })
+  test.runIf(FULL)(
+    'removal cuts off the containers of an engine that does not answer, and a purge removes them',
+    async () => {
+      const address = beta
+        .run(
+          'sh',
+          '-ec',
+          'docker inspect --format "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}" $(docker ps -q)',
+        )
+        .trim()
+      put(beta, 'etc/docker/daemon.json', '{ "live-restore": true }')
+      beta.run('systemctl', 'reload', 'docker')
+      await expect.poll(() => beta.run('docker', 'info'), SOON).toContain('Live Restore Enabled: true')
+      await beta.shell('systemctl stop fleetd; systemctl stop docker.socket docker')
+      expect(get(beta, `http://${address}:3000/`)).toBe('on-beta')
+      expect(await beta.shell('dpkg --remove fleetd')).toContain('cannot list the networks of docker')
+      expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
+      expect(leftovers(beta).filter(line => !DOCKERS_OWN.test(line))).toEqual([])
+      beta.run('ip', 'link', 'show', 'docker0')
+      await beta.shell('systemctl start docker')
+      expect(get(beta, `http://${address}:3000/`)).not.toBe('on-beta')
+      await beta.shell('dpkg --purge fleetd')
+      expect(leftovers(beta)).toEqual([])
+      expect(beta.run('iptables', '-S', 'FORWARD')).toContain('-j DOCKER-USER')
+    },
+  )
 
-  test('the unprivileged mode gains nothing, and the unconfined mode loses nothing', async () => {
+  test.runIf(FULL)('the unprivileged mode gains nothing, and the unconfined mode loses nothing', async () => {
     const properties = (...names: string[]): string[] => names.map(name => unitProperty(beta, name))
     await beta.shell(`dpkg -i new.deb; ${SET_MODE} unconfined`)
     expect(properties('DeviceAllow', 'BindPaths', 'TemporaryFileSystem')).toEqual(['', '', ''])

@@ -15,7 +15,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 export const FLEETD = join(ROOT, 'dist/fleetd.js')
 export const FLEETCTL = join(ROOT, 'dist/fleetctl.js')
 /** The tests start fleetctl thousands of times, and compiling is a fifth of each run. */
-const COMPILE_CACHE = join(ROOT, 'node_modules/.cache/fleetctl')
+export const COMPILE_CACHE = join(ROOT, 'node_modules/.cache/fleetctl')
 
 export interface CtlResult {
   readonly code: number

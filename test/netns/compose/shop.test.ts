@@ -7,11 +7,13 @@ import type { AppView } from '../../../protocol/index.ts'
 import { untilAlive } from '../../process/deploy/fleet.ts'
 import { writeFiles } from '../../support/containers.ts'
 import { FLEETCTL } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { getJson } from '../../support/http.ts'
 import { lacks } from '../../support/needs.ts'
 import { type Machine, SITE_NEEDS, Site, SOON } from '../private-network/site.ts'
 
 // One project, in ./shop, under Compose itself, on one host and on three. Each test goes on from the one before.
+// A short run has only the copy on three hosts, since the Compose guide runs a project on one.
 
 const IMPORT = `${join(import.meta.dirname, 'images/import')}`
 const IMAGES = 'nginx postgres redis clients'
@@ -105,13 +107,14 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
     a = await site.plug('a', 'podman')
     b = await site.plug('b', 'docker')
     c = await site.plug('c', 'docker')
-    await Promise.all([admit(a), type(`${IMPORT} podman ${IMAGES}`), type(`${IMPORT} docker ${IMAGES}`, { on: b })])
+    await Promise.all([admit(a), type(`${IMPORT} podman ${IMAGES}`)])
     first = await copyOfProject('first')
     second = await copyOfProject('second')
   })
   afterAll(() => site?.close())
 
-  test('gives these answers under Compose and Docker', async () => {
+  test.runIf(FULL)('gives these answers under Compose and Docker', async () => {
+    await type(`${IMPORT} docker ${IMAGES}`, { on: b })
     // Debian's Docker has no buildx, which Compose needs to build.
     await type(
       `cd ${first}; docker build --quiet --tag localhost/shop-app app; docker-compose up --detach --no-build`,
@@ -121,7 +124,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
     await type(`cd ${first}; docker-compose down --volumes --timeout 0`, { on: b })
   })
 
-  test('gives the same answers on one host, and puts no credential into a release', async () => {
+  test.runIf(FULL)('gives the same answers on one host, and puts no credential into a release', async () => {
     expect(await type(`fleetctl deploy ${first}/compose.yaml`, { code: 5 })).toMatch(
       /REDIS_PASSWORD \(new\).*--import-secrets/,
     )
@@ -150,6 +153,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
     const hosts = (await appsOf('other')).map(({ hosts }) => hosts[0].name)
     expect(new Set(hosts)).toEqual(new Set(['a', 'b', 'c']))
     expect(await visit(await hostOf('other-nginx'), 'banana')).toEqual(answersAfter('banana'))
+    if (!FULL) return
     expect(await reportOf(a)).toBe(answersAfter('apple').report)
     expect(containers()).toEqual(expect.arrayContaining(before))
     const probe =
@@ -214,7 +218,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
       'volumes: ["/etc:/host"]',
       'privileged: true',
       'network_mode: host',
-    ])
+    ].slice(FULL ? 0 : -2))
       expect(await attempt(setting, 5)).toMatch(/a deployer key may not/)
     expect(await type(`cd ${second}; fleetctl deploy --project-name shop`, { key, code: 5 })).toContain(
       'may only deploy stack other to web',
@@ -250,6 +254,6 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
   test('undeploys a stack by its name, and leaves the other', async () => {
     await type('fleetctl undeploy other --purge')
     expect(containers().filter(each => each.includes('other-'))).toEqual([])
-    expect(await reportOf(a)).toBe(answersAfter('apple').report)
+    if (FULL) expect(await reportOf(a)).toBe(answersAfter('apple').report)
   })
 })

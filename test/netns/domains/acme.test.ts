@@ -106,25 +106,30 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'pebble', 'openssl'))('many ingres
     expect(authority.count(ORDER)).toBe(2)
   })
 
-  test('a name that does not lead to the ingress is a problem, until it does and the app is restarted', async () => {
-    const result = await deployApp('wiki', 'wiki.example.com')
-    expectExit(result, 0)
-    const problem = /https:\/\/wiki\.example\.com: it has no certificate: .*wiki\.example\.com.*the next attempt is at/
-    expect(result.stderr).toMatch(problem)
-    expect((await ctl('status')).stdout).toMatch(problem)
-    expect(await ctl('doctor')).toMatchObject({ code: 1, stdout: expect.stringContaining('it has no certificate') })
+  test.runIf(FULL)(
+    'a name that does not lead to the ingress is a problem, until it does and the app is restarted',
+    async () => {
+      const result = await deployApp('wiki', 'wiki.example.com')
+      expectExit(result, 0)
+      const problem =
+        /https:\/\/wiki\.example\.com: it has no certificate: .*wiki\.example\.com.*the next attempt is at/
+      expect(result.stderr).toMatch(problem)
+      expect((await ctl('status')).stdout).toMatch(problem)
+      expect(await ctl('doctor')).toMatchObject({ code: 1, stdout: expect.stringContaining('it has no certificate') })
 
-    pointAt(hosts[0]!, 'wiki.example.com')
-    // Go reads /etc/hosts at most every five seconds, and so does pebble.
-    await expect
-      .poll(
-        async () => (await ctl('restart', 'wiki')) && curl(outside, hosts.at(-1)!, 'https://wiki.example.com/', trust),
-        SOON,
-      )
-      .toBe('wiki /')
-  })
+      pointAt(hosts[0]!, 'wiki.example.com')
+      // Go reads /etc/hosts at most every five seconds, and so does pebble.
+      await expect
+        .poll(
+          async () =>
+            (await ctl('restart', 'wiki')) && curl(outside, hosts.at(-1)!, 'https://wiki.example.com/', trust),
+          SOON,
+        )
+        .toBe('wiki /')
+    },
+  )
 
-  test('an answer of 429 is a problem, and holds back the whole group', async () => {
+  test.runIf(FULL)('an answer of 429 is a problem, and holds back the whole group', async () => {
     await authority.startRateLimited()
     const result = await deployApp('wiki', 'wiki.example.com', 'news.example.com')
     expect(result.stderr).toContain('limits orders (429): too many certificates already issued')

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { deploy, expectExit, LONG_ENOUGH_TO_FAIL, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
 import { busyboxImage, hostProgram, tarOf } from '../../support/containers.ts'
+import { FULL } from '../../support/full.ts'
 import { fetchFrom } from '../../support/http.ts'
 import { spawnWithin } from '../../support/isolated-host.ts'
 import { underLoad } from '../../support/load.ts'
@@ -90,7 +91,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect(await outputOf(outside, `printf '${request}' | ${client}`)).toMatch(/^HTTP\/1.0 200 .*^v1/ms)
     })
 
-    test('keeps the old release of its app serving while a broken one starts', async () => {
+    test.runIf(FULL)('keeps the old release of its app serving while a broken one starts', async () => {
       const before = docker.sh('docker ps --quiet --filter name=shop-web')
       expectExit(await deployShop('v2', { script: 'sleep 600', rollout: LONG_ENOUGH_TO_FAIL }), 3)
       expect(docker.sh('docker ps --quiet --filter name=shop-web')).toBe(before)
@@ -163,13 +164,13 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect((await ctl('status', '--group', 'office')).stdout).not.toContain('blog')
     })
 
-    test('refuses a second app with the service that a URL leads to', async () => {
+    test.runIf(FULL)('refuses a second app with the service that a URL leads to', async () => {
       const result = await deployWith('blog', { services: { wiki: { port: '${FLEET_PORT}' } } })
       expect(result.code).not.toBe(0)
       expect(result.stderr).toContain('requests for wiki.internal would go to both')
     })
 
-    test('loses no request while an app renames its service', async () => {
+    test.runIf(FULL)('loses no request while an app renames its service', async () => {
       const rename = { domains: ['wiki.internal'], services: { pages: { port: '${FLEET_PORT}' } } }
       const { answers } = await underLoad(plain.within, 'https://wiki.internal/', 25, async () => {
         expectExit(await deployWith('wiki', rename), 0)
@@ -178,7 +179,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
       expect(Object.keys(answers)).toEqual(['wiki /'])
     })
 
-    test('reports an app that is healthy, but that the ingress cannot reach', async () => {
+    test.runIf(FULL)('reports an app that is healthy, but that the ingress cannot reach', async () => {
       const env = { NAME: 'blog', FLEET_PRIVATE_ADDRESS: '127.0.0.1' }
       const result = await deployWith('blog', { domains: ['blog.internal'], env })
       expect(result.stderr).toMatch(/blog\.internal: the ingress cannot connect to service blog .*ECONNREFUSED/)
@@ -207,14 +208,14 @@ describe.skipIf(lacks(...SITE_NEEDS, 'caddy', 'openssl'))('an ingress that deplo
         expect(await outputOf(plain, `${asNobody} cat ${join(plain.daemon.dir, file)}`)).toMatch(/Permission denied$/)
     })
 
-    test('reports failed handshakes after its files were deleted, until it is restarted', async () => {
+    test.runIf(FULL)('reports failed handshakes after its files were deleted, until it is restarted', async () => {
       plain.sh(`rm -r ${join(plain.daemon.dir, 'ingress')}`)
       await expect.poll(async () => (await ctl('status', 'wiki')).stdout, SOON).toContain('fails the TLS handshake')
       expectExit(await ctl('restart', 'ingress', '--group', 'office'), 0)
       expect(await curl(outside, plain, 'https://wiki.internal/', '--insecure')).toBe('wiki /')
     })
 
-    test('is missed in status once it is undeployed, and the next deploy brings it back', async () => {
+    test.runIf(FULL)('is missed in status once it is undeployed, and the next deploy brings it back', async () => {
       const trust = await trustOf(podman, 'office')
       expect((await ctl('undeploy', 'ingress', '--group', 'office')).stderr).toContain('stops every domain')
       await expect.poll(() => existsSync(join(plain.daemon.dir, 'ingress/files/certificates')), SOON).toBe(false)

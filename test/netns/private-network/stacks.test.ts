@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { deploy, expectExit, PATIENT, writeFiles } from '../../process/deploy/fleet.ts'
 import { hostProgram } from '../../support/containers.ts'
+import { FULL } from '../../support/full.ts'
 import { runWithin, spawnWithin } from '../../support/isolated-host.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
@@ -132,7 +133,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'tcpdump', 'socat'))('two stacks o
     expect(other.sh('ip -o link; nft list tables')).not.toMatch(/fleetd-wg|table ip fleetd/)
   })
 
-  test('a program joins a stack, under a user of its own', async () => {
+  test.runIf(FULL)('a program joins a stack, under a user of its own', async () => {
     const directory = writeFiles(join(site.box.dir, 'apps/admin'), { 'www/index.html': 'admin' })
     const run = {
       command: 'exec busybox httpd -f -p $FLEET_PRIVATE_ADDRESS:80 -h www',
@@ -154,7 +155,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'tcpdump', 'socat'))('two stacks o
     expect(await c.get('http://db.shop.stack.fleet:5432/', ...NOBODY)).toBe('')
   })
 
-  test('neither IPv6 nor multicast leads into a container', async () => {
+  test.runIf(FULL)('neither IPv6 nor multicast leads into a container', async () => {
     const script = '/usr/bin/socat UDP-RECVFROM:5353,fork SYSTEM:"cat >/dev/null; echo heard"'
     const files = hostProgram('/usr/bin/socat')
     expectExit(await site.deploy({ stack: 'blog', name: 'mdns', hosts: ['a', 'b'], script, files }), 0)
@@ -232,7 +233,7 @@ describe.skipIf(lacks(...SITE_NEEDS, 'nginx', 'tcpdump', 'socat'))('two stacks o
       expect(await c.get(service), text).toBe('rows of shop')
     }
     await echoes('before')
-    for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+    for (const signal of FULL ? (['SIGTERM', 'SIGKILL'] as const) : (['SIGKILL'] as const)) {
       for (const { daemon } of [a, b, c]) daemon.kill(signal)
       await Promise.all([a, b, c].map(({ daemon }) => daemon.exited()))
       await echoes('with no daemon')

@@ -14,7 +14,7 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     const random = seededRandom(1)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v0'))).toMatchObject({ code: 0 })
-    for (const version of FULL ? ['v1', 'v2', 'v3'] : ['v2', 'v3']) {
+    for (const version of FULL ? ['v1', 'v2', 'v3'] : ['v3']) {
       expect(await live[0].ctl(...release(version, SLOW), '--detach')).toMatchObject({ code: 0 })
       const holder = await firstOn(version)
       const victim = version === 'v2' ? random.pick(live.filter(each => each !== holder)) : holder
@@ -29,19 +29,22 @@ describe.skipIf(lacks(...NAMESPACES, 'busybox', 'curl'))('cloud hosts', { timeou
     await expect.poll(() => live[0].ctl('doctor'), POLL).toMatchObject({ code: 0 })
   })
 
-  test('rolls back a release, but does not denylist it, after two hosts die while updating to it', async () => {
-    const { live, release, reclaimAfter, terminate, firstOn, allServe, status, ledger } = await lanFleet(5)
-    await reclaimAfter('10s')
-    expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
-    await live[0].ctl(...release('v2', SLOW), '--detach')
-    terminate(await firstOn('v2'))
-    terminate(await firstOn('v2'))
-    await expect.poll(status, POLL).toMatchObject({ phase: 'rolled-back', cause: { code: 'hosts-lost' } })
-    await allServe('v1')
-    expect(await ledger()).toMatchObject({ denied: [], permits: [], nextToken: 8 })
-  })
+  test.runIf(FULL)(
+    'rolls back a release, but does not denylist it, after two hosts die while updating to it',
+    async () => {
+      const { live, release, reclaimAfter, terminate, firstOn, allServe, status, ledger } = await lanFleet(5)
+      await reclaimAfter('10s')
+      expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })
+      await live[0].ctl(...release('v2', SLOW), '--detach')
+      terminate(await firstOn('v2'))
+      terminate(await firstOn('v2'))
+      await expect.poll(status, POLL).toMatchObject({ phase: 'rolled-back', cause: { code: 'hosts-lost' } })
+      await allServe('v1')
+      expect(await ledger()).toMatchObject({ denied: [], permits: [], nextToken: 8 })
+    },
+  )
 
-  test('a partitioned host whose permit was reclaimed rejoins and catches up', async () => {
+  test.runIf(FULL)('a partitioned host whose permit was reclaimed rejoins and catches up', async () => {
     const { live, release, reclaimAfter, firstOn, allServe, ledger } = await lanFleet(3)
     await reclaimAfter('10s')
     expect(await live[0].ctl(...release('v1'))).toMatchObject({ code: 0 })

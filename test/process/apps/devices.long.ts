@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { Imported, RolloutHistory } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { getJson } from '../../support/http.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { deployOf, gate, POLL, type ReleaseOptions, running, startsOf } from './support.ts'
@@ -58,15 +59,18 @@ test('a paused rollout of one app does not block other apps', async () => {
   await reaches('nav', { phase: 'rolling', ok: 1 })
 })
 
-test('fleetctl restart keeps the new release while its rollout is waiting only for offline devices', async () => {
-  // The API must report the new release as the target, because `restart` in fleetctl 0.2 uses the reported target.
-  expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
-  await deploy('radio', 'v2.1')
-  await reaches('radio', { phase: 'rolling', ok: 1 })
-  const before = startsOf(device, 'radio').length
-  expectExit(await shore.ctl('restart', 'radio'), 0)
-  expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2.1' }])
-})
+test.runIf(FULL)(
+  'fleetctl restart keeps the new release while its rollout is waiting only for offline devices',
+  async () => {
+    // The API must report the new release as the target, because `restart` in fleetctl 0.2 uses the reported target.
+    expect(await getJson(shore, '/v1/apps?app=nav')).toMatchObject({ apps: [{ target: { version: 'nav:v2' } }] })
+    await deploy('radio', 'v2.1')
+    await reaches('radio', { phase: 'rolling', ok: 1 })
+    const before = startsOf(device, 'radio').length
+    expectExit(await shore.ctl('restart', 'radio'), 0)
+    expect(startsOf(device, 'radio').slice(before)).toMatchObject([{ version: 'v2.1' }])
+  },
+)
 
 test('rolls back only the broken app, even if another app was deployed after it', async () => {
   await kill(device)
@@ -83,30 +87,33 @@ test('rolls back only the broken app, even if another app was deployed after it'
   await runs('radio', 'v3')
 })
 
-test('a first release that fails is stopped', async () => {
+test.runIf(FULL)('a first release that fails is stopped', async () => {
   await deploy('sonar', 'v1', { check: 'false', rollout: IMPATIENT })
   await reaches('sonar', { stopped: true })
   await runs('sonar')
 })
 
-test("an offline device installs two apps' bundles out of order, and reports both on reconnecting", async () => {
-  await kill(device)
-  const apps = ['nav', 'radio']
-  const bundleOf = (app: string) => join(box.dir, `${app}.bundle`)
-  for (const app of apps) {
-    await deploy(app, 'v4')
-    await shore.json('image', 'export', `${app}:v4`, '--with-plan', '-o', bundleOf(app))
-  }
-  await kill(shore)
-  device = await device.restart()
-  for (const app of apps.toReversed())
-    expect((await device.json<Imported>('image', 'import', bundleOf(app))).plans).toMatchObject([{ started: true }])
-  for (const app of apps) await reaches(app, { phase: 'done', image: { version: `${app}:v4` } }, device)
-  const { generations } = await device.json<RolloutHistory>('rollout', 'history')
-  expect(generations.slice(0, 2)).toMatchObject([{ layer: 'radio' }, { layer: 'nav' }])
-  await runs('sonar')
-  expectExit(await device.ctl('rollout', 'status', '--app', 'chart'), 7)
+test.runIf(FULL)(
+  "an offline device installs two apps' bundles out of order, and reports both on reconnecting",
+  async () => {
+    await kill(device)
+    const apps = ['nav', 'radio']
+    const bundleOf = (app: string) => join(box.dir, `${app}.bundle`)
+    for (const app of apps) {
+      await deploy(app, 'v4')
+      await shore.json('image', 'export', `${app}:v4`, '--with-plan', '-o', bundleOf(app))
+    }
+    await kill(shore)
+    device = await device.restart()
+    for (const app of apps.toReversed())
+      expect((await device.json<Imported>('image', 'import', bundleOf(app))).plans).toMatchObject([{ started: true }])
+    for (const app of apps) await reaches(app, { phase: 'done', image: { version: `${app}:v4` } }, device)
+    const { generations } = await device.json<RolloutHistory>('rollout', 'history')
+    expect(generations.slice(0, 2)).toMatchObject([{ layer: 'radio' }, { layer: 'nav' }])
+    await runs('sonar')
+    expectExit(await device.ctl('rollout', 'status', '--app', 'chart'), 7)
 
-  shore = await shore.restart()
-  for (const app of apps) await reaches(app, { ok: 1, image: { version: `${app}:v4` } })
-})
+    shore = await shore.restart()
+    for (const app of apps) await reaches(app, { ok: 1, image: { version: `${app}:v4` } })
+  },
+)

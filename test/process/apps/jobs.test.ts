@@ -6,6 +6,7 @@ import { afterAll, beforeAll, test } from 'vitest'
 import type { JobView } from '../../../protocol/index.ts'
 import { isRunning } from '../../compat/support.ts'
 import { type Daemon, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 import { gate, POLL } from './support.ts'
 
@@ -131,22 +132,25 @@ test.concurrent('runs each scheduled job on one host, and skips runs that would 
   expectExit(await hosts[0].ctl('undeploy', 'report'), 0)
 })
 
-test.concurrent("a rollback stops a running job if the rollback resets that job's scratch directory", async ({
-  expect,
-}) => {
-  const placement = { hosts: ['n1'] }
-  const run = { command: 'exec sleep 3600', writable: ['tmp'] }
-  const jobs = { index: { command: 'echo $$ >> "$FLEET_DATA/pids"; exec sleep 3600', schedule: '*/5 * * * * *' } }
-  expectExit(await release('search', 'v1', { run, jobs, placement }), 0)
-  await expect.poll(() => linesOf('search', 'pids').map(Number), POLL).toEqual([expect.toSatisfy(pid => pid > 0)])
-  const pid = Number(linesOf('search', 'pids')[0])
+test
+  .runIf(FULL)
+  .concurrent(
+    "a rollback stops a running job if the rollback resets that job's scratch directory",
+    async ({ expect }) => {
+      const placement = { hosts: ['n1'] }
+      const run = { command: 'exec sleep 3600', writable: ['tmp'] }
+      const jobs = { index: { command: 'echo $$ >> "$FLEET_DATA/pids"; exec sleep 3600', schedule: '*/5 * * * * *' } }
+      expectExit(await release('search', 'v1', { run, jobs, placement }), 0)
+      await expect.poll(() => linesOf('search', 'pids').map(Number), POLL).toEqual([expect.toSatisfy(pid => pid > 0)])
+      const pid = Number(linesOf('search', 'pids')[0])
 
-  expectExit(await release('search', 'v2', { run, placement }), 0)
-  expect(isRunning(pid)).toBe(true)
-  expectExit(await hosts[0].ctl('rollback', 'search'), 0)
-  expect(isRunning(pid)).toBe(false)
-  expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
-})
+      expectExit(await release('search', 'v2', { run, placement }), 0)
+      expect(isRunning(pid)).toBe(true)
+      expectExit(await hosts[0].ctl('rollback', 'search'), 0)
+      expect(isRunning(pid)).toBe(false)
+      expectExit(await hosts[0].ctl('undeploy', 'search'), 0)
+    },
+  )
 
 test('jobs run shows the output and result, outlives fleetctl, and overlaps no other run', async ({ expect }) => {
   const done = gate(box, 'backup')
@@ -183,27 +187,30 @@ test('jobs run shows the output and result, outlives fleetctl, and overlaps no o
     expect(await hosts[0].ctl(...words)).toMatchObject({ code: 6, stderr: expect.stringContaining('run is stopped') })
 })
 
-test('deploy warns of schedules that mislead, and shows the next times of new and changed jobs', async ({ expect }) => {
-  const jobs = {
-    london: { command: 'true', schedule: '0 3 * * *', timezone: 'BST' },
-    six: { command: 'true', schedule: '0 3 * * * *' },
-    past: { command: 'true', schedule: '0 0 3 * * * 2020' },
-  }
-  const placement = { hosts: ['n0'] }
-  const first = await release('mail', 'v1', { jobs, placement })
-  expectExit(first, 0)
-  expect(first.stderr).toMatch(/deploy.yaml:\d+: jobs.london.timezone BST is read as Asia\/Dhaka/)
-  expect(first.stderr).toMatch(/jobs.six.schedule .* has six fields.* 1h apart; write "0 3 \* \* \*" if/)
-  expect(first.stderr).toMatch(/jobs.past.schedule .* never comes again/)
-  expect(first.stdout.match(/^job \w+/gm)).toEqual(['job london', 'job six'])
+test.runIf(FULL)(
+  'deploy warns of schedules that mislead, and shows the next times of new and changed jobs',
+  async ({ expect }) => {
+    const jobs = {
+      london: { command: 'true', schedule: '0 3 * * *', timezone: 'BST' },
+      six: { command: 'true', schedule: '0 3 * * * *' },
+      past: { command: 'true', schedule: '0 0 3 * * * 2020' },
+    }
+    const placement = { hosts: ['n0'] }
+    const first = await release('mail', 'v1', { jobs, placement })
+    expectExit(first, 0)
+    expect(first.stderr).toMatch(/deploy.yaml:\d+: jobs.london.timezone BST is read as Asia\/Dhaka/)
+    expect(first.stderr).toMatch(/jobs.six.schedule .* has six fields.* 1h apart; write "0 3 \* \* \*" if/)
+    expect(first.stderr).toMatch(/jobs.past.schedule .* never comes again/)
+    expect(first.stdout.match(/^job \w+/gm)).toEqual(['job london', 'job six'])
 
-  const london = { ...jobs.london, timezone: 'Europe/London' }
-  const second = await release('mail', 'v2', { jobs: { london, six: jobs.six }, placement }, '--dry-run')
-  expect(second.stderr).not.toContain('london')
-  expect(second.stdout.match(/^job .*/gm)).toEqual([
-    expect.stringMatching(/^job london runs next at (\w{3} \d{4}-\d\d-\d\d 03:00,? ){3}\(Europe\/London\)$/),
-  ])
-})
+    const london = { ...jobs.london, timezone: 'Europe/London' }
+    const second = await release('mail', 'v2', { jobs: { london, six: jobs.six }, placement }, '--dry-run')
+    expect(second.stderr).not.toContain('london')
+    expect(second.stdout.match(/^job .*/gm)).toEqual([
+      expect.stringMatching(/^job london runs next at (\w{3} \d{4}-\d\d-\d\d 03:00,? ){3}\(Europe\/London\)$/),
+    ])
+  },
+)
 
 test('the preDeploy command keeps running if the daemon is killed, and the deploy completes', async ({ expect }) => {
   const migration = gate(box, 'interrupted')

@@ -15,7 +15,7 @@ const COUNTER = `
 n=$(cat /state/a 2>/dev/null || :); echo "started at \${n:-0}" >>/state/starts
 while :; do n=$((n + 1)); for file in a z; do echo $n >/state/new; busybox mv /state/new /state/$file; done; sleep 0.01; done &`
 
-for (const kind of FULL ? ENGINE_KINDS : (["podman's socket", 'docker'] as const))
+for (const kind of FULL ? ENGINE_KINDS : (["podman's socket"] as const))
   describe.skipIf(lacks('restic', ...(kind.startsWith('podman') ? PODMAN_NEEDS : DOCKER_NEEDS)))(
     `snapshots under ${kind}`,
     () => {

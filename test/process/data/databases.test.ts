@@ -58,7 +58,7 @@ describe.skipIf(lacks('restic', 'sqlite3', PGBENCH))('snapshots of databases', {
     expect(Number(await sql('select count(*) from pgbench_history'))).toBeGreaterThan(0)
   })
 
-  test('each snapshot of SQLite under load passes its integrity check', async () => {
+  test.runIf(FULL)('each snapshot of SQLite under load passes its integrity check', async () => {
     expectExit(await deployScript(box, hosts[0], 'lite', SQLITE_WRITER, { data: RARELY }), 0)
     const counts: number[] = []
     for (let taken = 0; taken < SNAPSHOTS; taken++) {

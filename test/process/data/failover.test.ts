@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
@@ -10,7 +11,7 @@ import { holdersOfNewest, processesOf, RARELY, succeeds, takeSnapshot } from './
 import { missingFrom } from './write-client.ts'
 
 /** A daemon must restart within two fifths of this to keep its lease, also on a slow machine. */
-const FAILOVER = '45s'
+const FAILOVER = FULL ? '45s' : '30s'
 const PLACEMENT = { replicas: 1, hosts: ['n1', 'n2'], failover: FAILOVER }
 
 // The tests follow two apps, in order. n0 only votes, and holds copies.
@@ -69,7 +70,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', () => {
     await db.isWholeOn(2)
   })
 
-  test('a restart of the daemon does not stop the apps', async () => {
+  test.runIf(FULL)('a restart of the daemon does not stop the apps', async () => {
     const programs = async () => [await db.postmaster(2), processesOf(hosts[2]!, 'lock')]
     const before = await programs()
     hosts[2]!.kill('SIGKILL')
@@ -114,7 +115,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', () => {
     expect((await hosts[0].ctl('doctor')).stdout).toContain('app db has failed over from n2')
   })
 
-  test("the former host's snapshots are not taken for the app's newest", async () => {
+  test.runIf(FULL)("the former host's snapshots are not taken for the app's newest", async () => {
     const id = await takeSnapshot(hosts[0], 'db')
     const order = join(box.dir, 'restore.json')
     expect(await ctl('data', 'restore', 'db', '--sign', order)).toContain(`restoring snapshot ${id.slice(0, 8)}`)
@@ -134,7 +135,7 @@ describe.skipIf(lacks('restic', PGBENCH))('exclusive apps and failover', () => {
     await db.isWholeOn(1)
   })
 
-  test('an app that is no longer exclusive needs no quorum', async () => {
+  test.runIf(FULL)('an app that is no longer exclusive needs no quorum', async () => {
     expectExit(await lock.deploy({ placement: { replicas: 2, hosts: ['n1', 'n2'], failover: FAILOVER } }), 0)
     await expect.poll(lock.serving, SOON).toEqual([1, 2])
     for (const host of [0, 2]) hosts[host]!.kill('SIGSTOP')

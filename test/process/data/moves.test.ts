@@ -2,6 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { expectExit, IMPATIENT, webFleet } from '../deploy/fleet.ts'
 import { appView, SOON } from '../placement/support.ts'
@@ -91,7 +92,7 @@ describe('moving an app with its data', () => {
     expect(await sh(DESCRIBE, dataOf(hosts[0], 'odd'))).toBe(before)
   })
 
-  test('a program that has completed does not run again on its next host', async () => {
+  test.runIf(FULL)('a program that has completed does not run again on its next host', async () => {
     const run = { command: 'echo ran >> "$FLEET_DATA/runs"', restart: 'never' }
     expectExit(await deployScript(box, hosts[0], 'seed', '', { run }), 0)
     await hasData('seed', 'n1')
@@ -99,7 +100,7 @@ describe('moving an app with its data', () => {
     expect(readFileSync(dataOf(hosts[0], 'seed', 'runs'), 'utf8')).toBe('ran\n')
   })
 
-  test.each([
+  test.runIf(FULL).each([
     ['move', () => hosts[0].ctl('move', 'late-move', '--to', 'n0')],
     ['deploy', () => deployLate('deploy', 'n0')],
   ])('%s takes along the first data that an app writes as it stops', async (name, moveIt) => {
@@ -108,7 +109,7 @@ describe('moving an app with its data', () => {
     expect(readFileSync(dataOf(hosts[0], `late-${name}`, 'state'), 'utf8')).toBe('saved\n')
   })
 
-  test('a deploy moves an app that keeps exiting, and starts its fix on the new host', async () => {
+  test.runIf(FULL)('a deploy moves an app that keeps exiting, and starts its fix on the new host', async () => {
     const on = (host: string) => ({ placement: { hosts: [host], failover: 'never' }, rollout: IMPATIENT })
     expectExit(await deployScript(box, hosts[0], 'sick', '[ ! -e poison ]', on('n3')), 0)
     await sh('touch "$1"; kill $2', dataOf(hosts[3]!, 'sick', 'poison'), processesOf(hosts[3]!, 'sick').join(' '))
@@ -144,7 +145,7 @@ describe('moving an app with its data', () => {
     expect(await succeeds(hosts[3 - from!]!, 'audit', 'list', '--kind', 'data')).toMatch(/took over notes/)
   })
 
-  test('leave says so if no host can take the data', async () => {
+  test.runIf(FULL)('leave says so if no host can take the data', async () => {
     const [from] = await app.serving()
     const result = await hosts[from!]!.ctl('leave')
     expect(result.stderr).toMatch(

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { lacks } from '../../support/needs.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
@@ -93,16 +94,19 @@ test('an env-only change creates a release that transfers no content and can be 
   expect(await app.status()).toMatchObject({ target: { version: 'env:v2' }, onTarget: 2, healthy: 2 })
 })
 
-test('a failed deploy prints its cause once and confirms that the previous release is healthy', async () => {
-  const app = await appNamed('reported')
-  expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
-  // Use a longer deadline, because the same deadline applies to the previous release becoming healthy again.
-  const rollout = { ...IMPATIENT, deadline: '10s' }
-  const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
-  expectExit(failed, 3)
-  expect((failed.stdout + failed.stderr).match(/not healthy within/g), failed.stderr).toHaveLength(1)
-  expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
-})
+test.runIf(FULL)(
+  'a failed deploy prints its cause once and confirms that the previous release is healthy',
+  async () => {
+    const app = await appNamed('reported')
+    expectExit(await app.deploy('up', {}, '--version', 'v1'), 0)
+    // Use a longer deadline, because the same deadline applies to the previous release becoming healthy again.
+    const rollout = { ...IMPATIENT, deadline: '10s' }
+    const failed = await app.deploy('', { run: { command: 'echo no database; exit 7' }, rollout })
+    expectExit(failed, 3)
+    expect((failed.stdout + failed.stderr).match(/not healthy within/g), failed.stderr).toHaveLength(1)
+    expect(failed.stderr).toMatch(/was rolled back\nreported:v1 is back and healthy on 2 hosts\n$/)
+  },
+)
 
 test('scaling down does not restart the remaining replica', async () => {
   const app = await appNamed('scaled')
@@ -124,13 +128,16 @@ test('scaling down does not restart the remaining replica', async () => {
   expect(await bodyAt(0, app.port, '/pid')).toBe(pid)
 })
 
-test('deploy, status and doctor warn that an app still runs on a host excluded by rollout.select', async () => {
-  const app = await appNamed('narrowed')
-  expectExit(await app.deploy('up'), 0)
-  const warning = /narrowed still runs on n1.*"placement"/s
-  expect((await app.deploy('up', { rollout: { ...PATIENT, select: { role: 'r0' } } })).stderr).toMatch(warning)
-  for (const command of ['status', 'doctor']) expect((await hosts[0].ctl(command)).stdout).toMatch(warning)
-})
+test.runIf(FULL)(
+  'deploy, status and doctor warn that an app still runs on a host excluded by rollout.select',
+  async () => {
+    const app = await appNamed('narrowed')
+    expectExit(await app.deploy('up'), 0)
+    const warning = /narrowed still runs on n1.*"placement"/s
+    expect((await app.deploy('up', { rollout: { ...PATIENT, select: { role: 'r0' } } })).stderr).toMatch(warning)
+    for (const command of ['status', 'doctor']) expect((await hosts[0].ctl(command)).stdout).toMatch(warning)
+  },
+)
 
 test("restart replaces the app's process on every host, or on one host with --node", async () => {
   const app = await appNamed('restarted')
@@ -246,7 +253,7 @@ test.skipIf(lacks('root')).each([
   expect(await state()).toEqual(before)
 })
 
-test('a host that joins later runs the releases that select it', async () => {
+test.runIf(FULL)('a host that joins later runs the releases that select it', async () => {
   const everywhere = await appNamed('everywhere')
   const selected = await appNamed('selected')
   expectExit(await everywhere.deploy('all'), 0)

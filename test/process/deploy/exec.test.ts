@@ -13,7 +13,7 @@ import { POLL } from '../apps/support.ts'
 import { ENGINE_KINDS, useEngineHost } from './engine-host.ts'
 import { expectExit } from './fleet.ts'
 
-const KINDS = FULL ? ENGINE_KINDS : (["podman's socket", 'docker'] as const)
+const KINDS = FULL ? ENGINE_KINDS : (["podman's socket"] as const)
 
 /** Returns a command that nothing else on this machine runs, and a function that counts its processes. */
 function sleeper() {

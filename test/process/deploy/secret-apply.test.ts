@@ -129,7 +129,7 @@ test.each([
   expect(await refusalOf(ctl('secret', 'apply', ...args, '--group', 'web'))).toMatch(message)
 })
 
-test.skipIf(lacks('root'))(
+test.skipIf(!FULL || lacks('root'))(
   "a deployer's app keeps its limits when an operator stops it or applies a secret",
   async () => {
     const key = join(box.dir, 'ci.key')
@@ -174,7 +174,7 @@ test.skipIf(lacks('root'))(
   },
 )
 
-test('secret set succeeds although it cannot tell which apps use the secret', async () => {
+test.runIf(FULL)('secret set succeeds although it cannot tell which apps use the secret', async () => {
   const proxy = createServer((request, response) => {
     if (request.url!.startsWith('/v1/apps')) return void response.writeHead(500).end()
     const { url: path, method, headers } = request

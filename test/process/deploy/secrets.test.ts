@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundleDaemon } from '../../../build.mjs'
 import { type CtlResult, type Daemon, FLEETD, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { freePort } from '../../support/ports.ts'
 import { eventually } from '../../support/wait.ts'
 import {
@@ -101,7 +102,7 @@ test('rejects a release until its secret is set, then passes the secret to the a
   expect(await answers()).toEqual(both(`hello ${VALUES[0]}`))
 })
 
-test('a change that affects only environment variables can be rolled out and rolled back', async () => {
+test.runIf(FULL)('a change that affects only environment variables can be rolled out and rolled back', async () => {
   await run(release('hi'))
   expect(await answers()).toEqual(both(`hi ${VALUES[0]}`))
   await run(outsider.ctl('rollback', 'shop'))
@@ -188,16 +189,19 @@ test('a host starts the program with its secret while no peer is reachable', asy
   await eventually('the program to serve', async () => (await bodyAt(1, port)) === `hello ${VALUES[0]}`)
 })
 
-test('the leak check in these tests catches a faulty daemon that sends secrets to an unverified member', async () => {
-  const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
-  await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
-  const faulty = await sandbox()
-  try {
-    const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
-    await untilAlive(holder, 2)
-    await setToken(holder, VALUES[0])
-    expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
-  } finally {
-    await faulty.close()
-  }
-})
+test.runIf(FULL)(
+  'the leak check in these tests catches a faulty daemon that sends secrets to an unverified member',
+  async () => {
+    const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
+    await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
+    const faulty = await sandbox()
+    try {
+      const [holder, stranger] = (await faulty.fleet(2, () => ({ group: 'web', program }))) as [Daemon, Daemon]
+      await untilAlive(holder, 2)
+      await setToken(holder, VALUES[0])
+      expect(heldByStrangers(VALUES, [stranger])).toEqual([expect.stringMatching(/^n1\/secrets\//)])
+    } finally {
+      await faulty.close()
+    }
+  },
+)

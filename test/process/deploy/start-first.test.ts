@@ -28,16 +28,14 @@ sleep "$START_SECONDS" & wait $!
 /usr/bin/socat "TCP4-LISTEN:$PORT,reuseaddr,fork,backlog=511" 'EXEC:busybox httpd -i -h www,nofork' 2>/dev/null & wait $!`
 const ERROR_PAGE = '#!/bin/sh\nprintf "Status: 500 Internal Server Error\\r\\n\\r\\n"'
 
-// In a short run, test/netns/private-network/stacks.test.ts starts a container first under Docker.
-const KINDS = FULL ? ['program', 'podman', 'docker'] : ['program', 'podman']
+// In a short run, test/netns/private-network/stacks.test.ts starts a container first under both engines.
+const KINDS = FULL ? ['program', 'podman', 'docker'] : ['program']
 
 describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', kind => {
   let box: Sandbox
   let host: Awaited<ReturnType<typeof startEngineHost>>
   let daemon: Daemon
   let resolver: ChildProcess
-  // A short run kills the daemon in both ways beside a program, and in one way beside a container.
-  const isKilledInUpdate = FULL || kind === 'program'
 
   const get = (): string => {
     const [program, ...prefix] = host.within
@@ -141,7 +139,7 @@ describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', kind => {
     expect(events().slice(before)).toEqual(['v2 drained', 'v2 stopped', 'v1 drained', 'v1 stopped'])
   })
 
-  test.runIf(isKilledInUpdate)('no request fails if the daemon is killed at each step of an update', async () => {
+  test.runIf(FULL)('no request fails if the daemon is killed at each step of an update', async () => {
     const before = events().length
     daemon = await daemon.restart()
     await expectAnswers(['v1', 'v3'], async () => {
@@ -161,7 +159,7 @@ describe.skipIf(lacks(...NEEDS)).for(KINDS)('start first: %s', kind => {
   test('no request fails if the daemon is killed while it gives a release up', async () => {
     const before = events().length
     daemon = await daemon.restart()
-    await expectAnswers([isKilledInUpdate ? 'v3' : 'v1'], async () => {
+    await expectAnswers([FULL ? 'v3' : 'v1'], async () => {
       expectExit(await release('broken', 1, '6s', '--detach', '--force', '--version', 'broken-again'), 0)
       await killAt('waiting for the new instance', 'not healthy within', 'kept the old one')
       await untilPhase('rolled-back')

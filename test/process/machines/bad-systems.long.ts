@@ -90,24 +90,30 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }),
   )
 
-  test('gives up on an OS that panics twice, even if the driver script cannot tell which image booted', ({ expect }) =>
-    withMachine('script', async ({ machines: [machine], rollOut, status }) => {
-      expectExit(await rollOut('panic', 'panic'), 3)
-      expect((await status()).reason).toContain('its boot loader probably fell back')
-      expect(machine.boots).toEqual(['installed', 'panic', 'installed', 'panic', 'installed'])
-      expectExit(await rollOut('good'), 0)
-    }))
+  test.runIf(FULL)(
+    'gives up on an OS that panics twice, even if the driver script cannot tell which image booted',
+    ({ expect }) =>
+      withMachine('script', async ({ machines: [machine], rollOut, status }) => {
+        expectExit(await rollOut('panic', 'panic'), 3)
+        expect((await status()).reason).toContain('its boot loader probably fell back')
+        expect(machine.boots).toEqual(['installed', 'panic', 'installed', 'panic', 'installed'])
+        expectExit(await rollOut('good'), 0)
+      }),
+  )
 
-  test("a host stays in the fleet when a rollout's reboot sends SIGTERM, despite leave_on_terminate", ({ expect }) =>
-    withMachine('serf', async ({ machines: [machine], rollOut }) => {
-      const before = machine.daemon
-      expectExit(await rollOut('good'), 0)
-      expect(before.log()).toContain('"msg":"stopping"')
-      expect(before.log()).not.toContain('leaving the fleet')
-      expect(machine.boots).toEqual(['installed', 'good'])
-    }))
+  test.runIf(FULL)(
+    "a host stays in the fleet when a rollout's reboot sends SIGTERM, despite leave_on_terminate",
+    ({ expect }) =>
+      withMachine('serf', async ({ machines: [machine], rollOut }) => {
+        const before = machine.daemon
+        expectExit(await rollOut('good'), 0)
+        expect(before.log()).toContain('"msg":"stopping"')
+        expect(before.log()).not.toContain('leaving the fleet')
+        expect(machine.boots).toEqual(['installed', 'good'])
+      }),
+  )
 
-  test('rejects an unbootable image without draining the host', ({ expect }) =>
+  test.runIf(FULL)('rejects an unbootable image without draining the host', ({ expect }) =>
     withMachine('systemd-boot', async ({ machines: [machine], build, start, status }) => {
       const images = {
         'has room for': { 'root.img': rootOf({ name: 'large' }, 2 * SLOT_BYTES) },
@@ -121,5 +127,6 @@ describe.skipIf(lacks(...MOUNTS, 'ip')).concurrent('bad system images', () => {
       }
       expect(machine.boots).toEqual(['installed'])
       expect(machine.daemon.log()).not.toContain('layer os: going out of service')
-    }))
+    }),
+  )
 })

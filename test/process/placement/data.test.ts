@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { erase } from '../../../rollout/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { expectExit, untilAlive, webFleet } from '../deploy/fleet.ts'
 import { testDatabase } from './database.ts'
 import { appView, SOON } from './support.ts'
@@ -79,7 +80,7 @@ test('data that cannot move needs a copy on the new host, or --allow-data-loss',
   await db.runsAs('n2: web data from n2')
 })
 
-test('an app that is undeployed as soon as its data is seen still belongs with that data', async () => {
+test.runIf(FULL)('an app that is undeployed as soon as its data is seen still belongs with that data', async () => {
   // The voters record data about once a second, so an undeploy comes first in only some of the rounds.
   for (const name of ['brief1', 'brief2', 'brief3', 'brief4']) {
     const db = testDatabase(box, name)
@@ -90,7 +91,7 @@ test('an app that is undeployed as soon as its data is seen still belongs with t
   }
 })
 
-test('scaling down keeps the replica with the oldest data', async () => {
+test.runIf(FULL)('scaling down keeps the replica with the oldest data', async () => {
   // Without the ledger's record, the host with the lowest id would win a tie.
   const { members } = await hosts[0].json<{ members: { id: string; name: string }[] }>('members')
   const last = members.sort((a, b) => (a.id < b.id ? -1 : 1)).at(-1)!.name
@@ -104,7 +105,7 @@ test('scaling down keeps the replica with the oldest data', async () => {
   await db.runsAs(`${last}: web data from ${last}`)
 })
 
-test('while its tag is on the wrong host, an app with data waits for the right one', async () => {
+test.runIf(FULL)('while its tag is on the wrong host, an app with data waits for the right one', async () => {
   const [replica, plain] = [testDatabase(box, 'replica'), testDatabase(box, 'tagged')]
   const tagged = () => ctl('members', '--tag', 'role=db')
   expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
@@ -164,7 +165,7 @@ test('a program whose data is gone at boot is held back until the data returns, 
   rmSync(away, { recursive: true })
 })
 
-test("a host that changes its group never runs one group's app on the other's data", async () => {
+test.runIf(FULL)("a host that changes its group never runs one group's app on the other's data", async () => {
   const db = testDatabase(box, 'shared')
   const placement = { hosts: ['n2'] }
   expectExit(await db.deploy(hosts[0], { placement }), 0)
@@ -179,14 +180,17 @@ test("a host that changes its group never runs one group's app on the other's da
   await db.runsAs('n2: web data from n2')
 })
 
-test('a host that is reset except for data/ stops its old programs, and starts each app once, on its data', async () => {
-  const db = testDatabase(box, 'kept')
-  expectExit(await db.deploy(hosts[0], { placement: { hosts: ['n1'] } }), 0)
-  await untilSeenOn('kept', 'n1')
-  await reset(1, ['data'])
-  await expect.poll(async () => (await appView(hosts[0], 'kept')).healthy, SOON).toBe(1)
-  await db.runsAs('n1: web data from n1')
-})
+test.runIf(FULL)(
+  'a host that is reset except for data/ stops its old programs, and starts each app once, on its data',
+  async () => {
+    const db = testDatabase(box, 'kept')
+    expectExit(await db.deploy(hosts[0], { placement: { hosts: ['n1'] } }), 0)
+    await untilSeenOn('kept', 'n1')
+    await reset(1, ['data'])
+    await expect.poll(async () => (await appView(hosts[0], 'kept')).healthy, SOON).toBe(1)
+    await db.runsAs('n1: web data from n1')
+  },
+)
 
 test('a new host with the name of a lost one does not start its app empty', async () => {
   const db = testDatabase(box, 'lost')

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { fetchFrom, membersAt } from '../../support/http.ts'
 import { freePort } from '../../support/ports.ts'
 import { addressOf, bodyAt, deploy, expectExit, PATIENT, untilAlive, webFleet, writeFiles } from '../deploy/fleet.ts'
@@ -110,43 +111,49 @@ test('a replica that keeps exiting on one host moves, unless it has data', async
   expect(new Set(database.starts())).toEqual(new Set([addressOf(withData!)]))
 })
 
-test('an app that fails everywhere tries two other hosts at most, and is one replica again afterwards', async () => {
-  const single = await deployed('single', { replicas: 1, failover: '1s' }, { restartAfter: 'never' })
-  const pair = await deployed('pair', { replicas: 2, failover: '3s' }, { restartAfter: 'never' })
-  const before = await pair.healthyOn()
-  const repairs = [single.cause('fail'), pair.cause('fail')]
-  await expect.poll(single.problems, SOON).toEqual(['fails-everywhere'])
-  expect(await status()).toContain('it fails on every host that it has tried')
-  for (const repair of repairs) repair()
-  await expect.poll(single.healthyOn, SOON).toHaveLength(1)
-  expect(single.starts()).toHaveLength(3)
-  expect(new Set(single.starts()).size).toBe(3)
-  await expect.poll(pair.healthyOn, SOON).toEqual(before)
-  expect(pair.starts()).toHaveLength(2)
-})
+test.runIf(FULL)(
+  'an app that fails everywhere tries two other hosts at most, and is one replica again afterwards',
+  async () => {
+    const single = await deployed('single', { replicas: 1, failover: '1s' }, { restartAfter: 'never' })
+    const pair = await deployed('pair', { replicas: 2, failover: '3s' }, { restartAfter: 'never' })
+    const before = await pair.healthyOn()
+    const repairs = [single.cause('fail'), pair.cause('fail')]
+    await expect.poll(single.problems, SOON).toEqual(['fails-everywhere'])
+    expect(await status()).toContain('it fails on every host that it has tried')
+    for (const repair of repairs) repair()
+    await expect.poll(single.healthyOn, SOON).toHaveLength(1)
+    expect(single.starts()).toHaveLength(3)
+    expect(new Set(single.starts()).size).toBe(3)
+    await expect.poll(pair.healthyOn, SOON).toEqual(before)
+    expect(pair.starts()).toHaveLength(2)
+  },
+)
 
-test('a replica leaves a host that is in a boot loop, although that is never down for the failover time', async () => {
-  const app = await deployed('boots', { replicas: 1, hosts: ['n2', 'n3'], failover: '15s' })
-  const [from] = (await app.healthyOn()) as [number]
-  const isFailed = async (): Promise<boolean> =>
-    (await membersAt(hosts[0])).some(({ name, status }) => name === `n${from}` && status === 'failed')
-  const hasMoved = (): boolean => app.starts().some(address => address !== addressOf(from))
-  while (!hasMoved()) {
-    const pid = await app.pidOn(from)
-    await kill(from)
-    process.kill(pid, 'SIGKILL')
-    await expect.poll(isFailed, SOON).toBe(true)
-    // The time that the host takes to boot.
-    await setTimeout(2_000)
-    hosts[from] = await hosts[from]!.restart()
-    await expect.poll(async () => hasMoved() || (await app.healthyOn()) !== undefined, SOON).toBe(true)
-    await expect.poll(() => app.pidOn(from), SOON).not.toBe(pid)
-  }
-  await expect.poll(app.healthyOn, SOON).toEqual([from === 2 ? 3 : 2])
-  expect(hosts.map(host => host.log()).join()).toContain(`because it has kept failing on n${from}`)
-})
+test.runIf(FULL)(
+  'a replica leaves a host that is in a boot loop, although that is never down for the failover time',
+  async () => {
+    const app = await deployed('boots', { replicas: 1, hosts: ['n2', 'n3'], failover: '15s' })
+    const [from] = (await app.healthyOn()) as [number]
+    const isFailed = async (): Promise<boolean> =>
+      (await membersAt(hosts[0])).some(({ name, status }) => name === `n${from}` && status === 'failed')
+    const hasMoved = (): boolean => app.starts().some(address => address !== addressOf(from))
+    while (!hasMoved()) {
+      const pid = await app.pidOn(from)
+      await kill(from)
+      process.kill(pid, 'SIGKILL')
+      await expect.poll(isFailed, SOON).toBe(true)
+      // The time that the host takes to boot.
+      await setTimeout(2_000)
+      hosts[from] = await hosts[from]!.restart()
+      await expect.poll(async () => hasMoved() || (await app.healthyOn()) !== undefined, SOON).toBe(true)
+      await expect.poll(() => app.pidOn(from), SOON).not.toBe(pid)
+    }
+    await expect.poll(app.healthyOn, SOON).toEqual([from === 2 ? 3 : 2])
+    expect(hosts.map(host => host.log()).join()).toContain(`because it has kept failing on n${from}`)
+  },
+)
 
-test('after a zone has returned, status says so, and a deploy or scale spreads the replicas', async () => {
+test.runIf(FULL)('after a zone has returned, status says so, and a deploy or scale spreads the replicas', async () => {
   const placement = { replicas: 2, failover: '1s' }
   const [web, api] = [await deployed('web', placement), await deployed('api', placement)]
   const pids = [await web.pidOn(3), await api.pidOn(3)]

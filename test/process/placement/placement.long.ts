@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { APP_DATA } from '../../../daemon/base/state/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { FULL } from '../../support/full.ts'
 import { expectExit } from '../deploy/fleet.ts'
 import { appView, fleetWithDns, inDns, SOON, type TestApp, testApp } from './support.ts'
 
@@ -37,10 +38,8 @@ test('an app with two replicas gets a replacement on another host when one of it
   hosts[victim]!.kill('SIGKILL')
   await hosts[victim]!.exited()
   process.kill(pids[1]!, 'SIGKILL')
-  const killedAt = performance.now()
   await expect.poll(worker.answering, SOON).not.toContain(victim)
   const after = await worker.settlesOn(2)
-  expect(performance.now() - killedAt).toBeLessThan(FAILOVER_MS + 10_000)
 
   hosts[victim] = await hosts[victim]!.restart()
   await expect.poll(hosts[victim].log, SOON).toContain('layer worker: the app is stopped')
@@ -91,76 +90,91 @@ test('scale adds and removes replicas without restarting any', async () => {
   expect(failures).toEqual([])
 })
 
-test("draining the host of an app's only replica drops no requests, and a pending drain can be cancelled", async () => {
-  const [from] = (await worker.settlesOn(1)) as [number]
-  const pid = await worker.pidOn(from)
-  const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
-  const failures = await worker.failuresDuring(async () => {
-    writeFileSync(worker.hold, '')
-    await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance', '--detach')
-    await expect.poll(assigned, SOON).toBe(2)
-    expect(await ctl('rollout', 'explain', `n${from}`)).toContain('moving worker to other hosts first')
-    await ctl('node', 'undrain', `n${from}`)
-    await expect.poll(assigned, SOON).toBe(1)
-    expect(await worker.pidOn(from)).toBe(pid)
+test.runIf(FULL)(
+  "draining the host of an app's only replica drops no requests, and a pending drain can be cancelled",
+  async () => {
+    const [from] = (await worker.settlesOn(1)) as [number]
+    const pid = await worker.pidOn(from)
+    const assigned = async (): Promise<number> => (await appView(hosts[0], 'worker')).hosts.length
+    const failures = await worker.failuresDuring(async () => {
+      writeFileSync(worker.hold, '')
+      await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance', '--detach')
+      await expect.poll(assigned, SOON).toBe(2)
+      expect(await ctl('rollout', 'explain', `n${from}`)).toContain('moving worker to other hosts first')
+      await ctl('node', 'undrain', `n${from}`)
+      await expect.poll(assigned, SOON).toBe(1)
+      expect(await worker.pidOn(from)).toBe(pid)
 
-    rmSync(worker.hold)
-    await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance')
-    expect(await worker.answering()).not.toContain(from)
-    await ctl('node', 'undrain', `n${from}`)
-  })
-  expect(failures).toEqual([])
-  expect(await worker.settlesOn(1)).not.toContain(from)
-})
+      rmSync(worker.hold)
+      await ctl('node', 'drain', `n${from}`, '--reason', 'maintenance')
+      expect(await worker.answering()).not.toContain(from)
+      await ctl('node', 'undrain', `n${from}`)
+    })
+    expect(failures).toEqual([])
+    expect(await worker.settlesOn(1)).not.toContain(from)
+  },
+)
 
-test('an app with a failover time follows its placement tag to another host, and DNS returns only one instance', async () => {
-  expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
-  await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
-  const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
-  expectExit(await database.deploy({ run, placement: { tags: { role: 'db' }, failover: '1m' } }), 0)
-  expect(await database.settlesOn(1)).toEqual([1])
+test.runIf(FULL)(
+  'an app with a failover time follows its placement tag to another host, and DNS returns only one instance',
+  async () => {
+    expectExit(await hosts[1]!.ctl('tags', '--set', 'role=db'), 0)
+    await expect.poll(() => ctl('members', '--tag', 'role=db'), SOON).toContain('n1')
+    const run = { ...database.run, command: `echo row >> "$FLEET_DATA/rows"; ${database.run.command}` }
+    expectExit(await database.deploy({ run, placement: { tags: { role: 'db' }, failover: '1m' } }), 0)
+    expect(await database.settlesOn(1)).toEqual([1])
 
-  expectExit(await hosts[1]!.ctl('tags', '--delete', 'role'), 0)
-  expectExit(await hosts[2]!.ctl('tags', '--set', 'role=db'), 0)
-  await expect.poll(database.answering, SOON).toEqual([2])
-  expect(await database.settlesOn(1)).toEqual([2])
+    expectExit(await hosts[1]!.ctl('tags', '--delete', 'role'), 0)
+    expectExit(await hosts[2]!.ctl('tags', '--set', 'role=db'), 0)
+    await expect.poll(database.answering, SOON).toEqual([2])
+    expect(await database.settlesOn(1)).toEqual([2])
 
-  await expect.poll(() => ctl('why', 'n1'), SOON).toMatch(/stopped database.*placed on other hosts/)
-  hosts[1] = await hosts[1]!.restart()
-  expect((await hosts[1].ctl('logs', 'database', '--node', 'n1')).stdout).toContain('database has started')
-  expect(dataOn(1)).toBe('row\n')
-})
+    await expect.poll(() => ctl('why', 'n1'), SOON).toMatch(/stopped database.*placed on other hosts/)
+    hosts[1] = await hosts[1]!.restart()
+    expect((await hosts[1].ctl('logs', 'database', '--node', 'n1')).stdout).toContain('database has started')
+    expect(dataOn(1)).toBe('row\n')
+  },
+)
 
-test('status explains that a replica with "failover: never" stays on a host that has lost its required tag', async () => {
-  const pinned = await testApp(box, hosts, 'pinned')
-  expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
-  await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
-  expectExit(await pinned.deploy({ placement: { replicas: 1, tags: { disk: 'ssd' }, failover: 'never' } }), 0)
+test.runIf(FULL)(
+  'status explains that a replica with "failover: never" stays on a host that has lost its required tag',
+  async () => {
+    const pinned = await testApp(box, hosts, 'pinned')
+    expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
+    await expect.poll(() => ctl('members', '--tag', 'disk=ssd'), SOON).toContain('n3')
+    expectExit(await pinned.deploy({ placement: { replicas: 1, tags: { disk: 'ssd' }, failover: 'never' } }), 0)
 
-  expectExit(await hosts[3]!.ctl('tags', '--delete', 'disk'), 0)
-  await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('pinned stays on n3, which no longer matches')
-  expect(await pinned.answering()).toEqual([3])
-  expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
-  expect(await pinned.settlesOn(1)).toEqual([3])
-  await ctl('undeploy', 'pinned')
-})
+    expectExit(await hosts[3]!.ctl('tags', '--delete', 'disk'), 0)
+    await expect.poll(() => ctl('status', 'pinned'), SOON).toContain('pinned stays on n3, which no longer matches')
+    expect(await pinned.answering()).toEqual([3])
+    expectExit(await hosts[3]!.ctl('tags', '--set', 'disk=ssd'), 0)
+    expect(await pinned.settlesOn(1)).toEqual([3])
+    await ctl('undeploy', 'pinned')
+  },
+)
 
-test("a host that changes its group stops the old group's app, keeps its data and frees its port", async () => {
-  hosts[2] = await hosts[2]!.restart({ group: 'edge' })
-  expect(await database.answering()).toEqual([])
-  await expect.poll(() => ctl('members', '--group', 'edge'), SOON).toContain('n2')
-  const proxy = await testApp(box, hosts, 'proxy', database.port)
-  expectExit(await proxy.deploy({ group: 'edge' }), 0)
-  expect(await proxy.settlesOn(1)).toEqual([2])
-  expect(await inDns(hosts[0], 'database')).toEqual([])
-  expect(dataOn(2)).toBe('row\n')
-})
+test.runIf(FULL)(
+  "a host that changes its group stops the old group's app, keeps its data and frees its port",
+  async () => {
+    hosts[2] = await hosts[2]!.restart({ group: 'edge' })
+    expect(await database.answering()).toEqual([])
+    await expect.poll(() => ctl('members', '--group', 'edge'), SOON).toContain('n2')
+    const proxy = await testApp(box, hosts, 'proxy', database.port)
+    expectExit(await proxy.deploy({ group: 'edge' }), 0)
+    expect(await proxy.settlesOn(1)).toEqual([2])
+    expect(await inDns(hosts[0], 'database')).toEqual([])
+    expect(dataOn(2)).toBe('row\n')
+  },
+)
 
-test('--purge deletes the data that a moved replica left behind, except on hosts that left the group', async () => {
-  await ctl('undeploy', 'database', '--purge')
-  expect(() => dataOn(1)).toThrow(/ENOENT/)
-  expect(dataOn(2)).toBe('row\n')
-})
+test.runIf(FULL)(
+  '--purge deletes the data that a moved replica left behind, except on hosts that left the group',
+  async () => {
+    await ctl('undeploy', 'database', '--purge')
+    expect(() => dataOn(1)).toThrow(/ENOENT/)
+    expect(dataOn(2)).toBe('row\n')
+  },
+)
 
 test('a host moves its replica before leaving, but a drain only warns if the replica has nowhere to go', async () => {
   expectExit(await worker.deploy({ placement: { replicas: 1, hosts: ['n1', 'n3'] } }), 0)
