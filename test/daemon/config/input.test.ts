@@ -129,6 +129,11 @@ test('reports all invalid settings at once, in line order', async () => {
   ])
 })
 
+test('accepts `metered` only for an intermittent host', async () => {
+  expect(await problemsOf(read('metered: true'))).toEqual([expect.stringContaining('add --class intermittent')])
+  expect(await read('metered: true\nclass: intermittent')).toMatchObject({ metered: true })
+})
+
 test('reports all conflicting settings at once', async () => {
   expect(await problemsOf(read('api: 0.0.0.0:1\nservices: { web: { port: 80, layer: gone } }'))).toHaveLength(2)
 })

@@ -206,7 +206,16 @@ describe('configuration sources', () => {
       zoneBudget: '500MiB/24h',
     }
     const network = { range: '10.48.0.0/12' }
-    const expected = { ...wanted, interface: [], layers: {}, services: {}, promises: {}, network, api: wanted.api }
+    const expected = {
+      ...wanted,
+      metered: false,
+      interface: [],
+      layers: {},
+      services: {},
+      promises: {},
+      network,
+      api: wanted.api,
+    }
     expect(await load(argv)).toEqual(expected)
     expect(await load([], env)).toEqual(expected)
     expect(await load(['--config', file('all.yaml', JSON.stringify(written))])).toEqual(expected)

@@ -16,7 +16,7 @@ describe('reachability checks', () => {
   /**
    * Creates a reachability checker. `answers` maps each peer to a function that says whether the peer can dial back.
    */
-  function world(answers: Map<NodeId, () => boolean>) {
+  function world(answers: Map<NodeId, () => boolean>, isMetered = false) {
     const told: boolean[] = []
     const asked: NodeId[] = []
     const reachability = createReachability({
@@ -25,6 +25,7 @@ describe('reachability checks', () => {
         asked.push(node)
         return answers.get(node)!()
       },
+      isMetered: () => isMetered,
       changed: dialled => void told.push(dialled),
     })
     return { told, asked, reachability }
@@ -35,6 +36,15 @@ describe('reachability checks', () => {
     reachability.scheduleCheck()
     await vi.advanceTimersByTimeAsync(3_600_000)
     expect(asked).toEqual([])
+  })
+
+  test('a metered host repeats the check only after six hours', async () => {
+    const { asked, reachability } = world(new Map([[peer(), () => true]]), true)
+    reachability.scheduleCheck()
+    await vi.advanceTimersByTimeAsync(6 * 3_600_000)
+    expect(asked).toHaveLength(1)
+    await vi.advanceTimersByTimeAsync(2 * 3_600_000)
+    expect(asked).toHaveLength(2)
   })
 
   test('a new connection triggers a reachability check with that peer only', async () => {

@@ -47,3 +47,15 @@ test('limits mDNS traffic on a large LAN but still answers a new host', () => {
   expect(answers).toBeGreaterThan(2)
   expect(answers).toBeLessThan(25)
 })
+
+test('a metered host sends no mDNS queries while it has its link', () => {
+  let isSilent = true
+  const limiter = createMdnsLimiter(
+    Math.random,
+    () => isSilent,
+    () => isSilent,
+  )
+  expect(limiter.mayAsk(0)).toBe(false)
+  isSilent = false
+  expect(limiter.mayAsk(1)).toBe(true)
+})

@@ -37,7 +37,7 @@ describe('relay slots', () => {
 })
 
 describe('the reservations of a node behind NAT', () => {
-  function world(relays: number) {
+  function world(relays: number, isMetered = false) {
     const sessions = Array.from({ length: relays }, () => ({ peer: node() }) as Session)
     const reserve = vi.fn(async ({ peer }: Session) => [through(peer)])
     const changed = vi.fn()
@@ -45,6 +45,7 @@ describe('the reservations of a node behind NAT', () => {
       self: node(),
       circuits: { reserve },
       candidates: () => sessions,
+      isMetered: () => isMetered,
       changed,
       log: quiet,
     })
@@ -64,6 +65,12 @@ describe('the reservations of a node behind NAT', () => {
     await tendIn(0.6 * RESERVATION_TTL_MS)
     expect(reserve).toHaveBeenCalledTimes(6)
     expect(changed).not.toHaveBeenCalled()
+  })
+
+  test('a metered host holds one reservation', async () => {
+    const { reservations, tendIn } = world(5, true)
+    await tendIn(0)
+    expect(reservations.addresses()).toHaveLength(1)
   })
 
   test('keeps the old relayed address during a renewal, then switches to the newly returned address', async () => {
