@@ -6,7 +6,7 @@ import { fleetdPackage, installedSystem } from './systems.ts'
 
 const PACKAGES = [
   ...['mmdebstrap', 'e2fsprogs', 'fdisk', 'dosfstools', 'mtools'],
-  ...['qemu-system-x86', 'qemu-utils', 'ovmf', 'iproute2', 'dnsmasq-base', 'curl'],
+  ...['qemu-system-x86', 'qemu-utils', 'ovmf', 'syslinux', 'iproute2', 'dnsmasq-base', 'curl'],
   ...['packer', 'openssh-client', 'openssh-server'],
 ]
 

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { createProgram, TREE } from '../../cli/program.ts'
 import { violations } from '../../packaging/licences.ts'
 import { fleetctl, fleetd } from '../../packaging/man.ts'
@@ -74,4 +74,14 @@ test.skipIf(lacks(OFFLINE_ANALYSIS))("hardening brings the unit's systemd-analyz
 
 test('the daemon bundle is pure ASCII, so V8 stores its source at one byte per character', () => {
   expect(readFileSync(FLEETD, 'utf8').match(/.{0,40}\P{ASCII}/u)?.[0]).toBeUndefined()
+})
+
+test('the release script refuses a Node without a start-up snapshot', () => {
+  const bin = mkdtempSync(join(tmpdir(), 'fleetd-release-'))
+  onTestFinished(() => rmSync(bin, { recursive: true }))
+  for (const tool of ['node', 'git', 'dpkg-deb', 'podman'])
+    writeFileSync(join(bin, tool), '#!/bin/sh\necho false\n', { mode: 0o755 })
+  const env = { PATH: `${bin}:${process.env.PATH}` }
+  const { status, stderr } = spawnSync(join(DEBIAN, '../release'), { env, encoding: 'utf8' })
+  expect([status, stderr]).toEqual([1, expect.stringContaining('this Node has no start-up snapshot')])
 })
