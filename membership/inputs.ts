@@ -103,7 +103,7 @@ export function createInputHandler(components: Components): (now: Millis, input:
       case 'policy':
         return sync.reconsider(now)
       case 'refresh':
-        return sync.refresh()
+        return sync.refresh(now)
       case 'revoked':
         // Ignore this node's own revocation, which the other members enforce.
         if (input.node === self) return

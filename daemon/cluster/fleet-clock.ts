@@ -30,8 +30,8 @@ function agreedOffset(others: readonly number[]): number | undefined {
 
 export interface FleetClockInit {
   readonly network: Pick<Network, 'serve' | 'request'>
-  /** Neighbours that are alive, in random order. */
-  readonly peers: () => readonly NodeId[]
+  /** Neighbours that are alive, in random order. Unless it is urgent, those on a metered link may be left out. */
+  readonly peers: (isUrgent: boolean) => readonly NodeId[]
   /** Whether this node had neighbours before it restarted. */
   readonly expectsPeers: boolean
   readonly wall: () => Millis
@@ -104,7 +104,7 @@ export class FleetClock {
   }
 
   private compare(): Promise<void> {
-    const peers = this.init.peers().slice(0, MAX_ASKED)
+    const peers = this.init.peers(this.hasJumped()).slice(0, MAX_ASKED)
     this.comparing ??= Promise.all(peers.map(peer => this.ask(peer))).then(answers => {
       this.comparing = undefined
       this.hasCompared = true

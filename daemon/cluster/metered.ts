@@ -1,12 +1,21 @@
 // What a daemon does for metered links, at either end (docs/internals/metered.md).
 import type { Logger } from 'pino'
-import { createPollFilter, decodeGossip, isMetered, isMeteredLink, type MeteredLinks } from '../../membership/index.ts'
+import {
+  createPollFilter,
+  createTokenBucket,
+  decodeGossip,
+  isMetered,
+  isMeteredLink,
+  type MeteredLinks,
+} from '../../membership/index.ts'
 import {
   ANNOUNCEMENT,
   capabilitiesOfMembers,
   type FleetId,
+  millis,
   type NodeId,
   open,
+  type Random,
   RECORD,
   SIGNED_VALUE,
 } from '../../protocol/index.ts'
@@ -17,6 +26,8 @@ import type { MeteredNetwork, Network, Topic } from '../network/index.ts'
 import type { MemberDirectory } from './members/directory.ts'
 
 const REVIEW_SECONDS = 5
+/** Limits the ignored ledger values that are passed on, since gossip has no penalty for sending them. */
+const IGNORED_BYTES = { perSecond: 1_024, burst: 1_024 * 1_024 }
 
 export interface MeteredInit {
   /** Whether this host has the `metered` setting. */
@@ -24,6 +35,7 @@ export interface MeteredInit {
   readonly directory: Pick<MemberDirectory, 'members' | 'all' | 'find'>
   readonly network: () => Pick<Network, 'links' | 'reconsider'>
   readonly fleet: () => FleetId
+  readonly random: Random
   readonly log: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -32,6 +44,7 @@ type Audience = 'none' | 'all' | { readonly group: string }
 
 export class Metered implements MeteredLinks, MeteredNetwork {
   private isOn: boolean
+  private readonly ignored = createTokenBucket(IGNORED_BYTES.perSecond, IGNORED_BYTES.burst)
 
   constructor(private readonly init: MeteredInit) {
     this.isOn = init.isWanted
@@ -43,6 +56,12 @@ export class Metered implements MeteredLinks, MeteredNetwork {
   readonly isMeteredLink = (peer: NodeId): boolean => {
     const { directory } = this.init
     return isMeteredLink(directory.members()?.record(), directory.find(peer))
+  }
+
+  readonly alwaysOn = (): NodeId[] => {
+    const { directory, random } = this.init
+    const members = directory.all().filter(member => member.class !== 'intermittent' && member.status === 'alive')
+    return random.shuffle(members.map(({ id }) => id))
   }
 
   /** Creates a function that returns those of `peers` that one periodic check may ask now. */
@@ -59,7 +78,9 @@ export class Metered implements MeteredLinks, MeteredNetwork {
     if (linked.length === 0) return []
     const audience = audienceOf(fleet(), topic, message, isNews)
     if (audience === 'none') return []
-    return audience === 'all' ? linked : linked.filter(peer => directory.find(peer)?.group === audience.group)
+    const needing = audience === 'all' ? linked : linked.filter(peer => directory.find(peer)?.group === audience.group)
+    if (isNews || needing.length === 0) return needing
+    return this.ignored.take(millis(Math.floor(performance.now())), message.byteLength) ? needing : []
   }
 
   /** An older host would pass no gossip on to this one, and would list it as away, so saving waits for its upgrade. */

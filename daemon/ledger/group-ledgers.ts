@@ -6,6 +6,7 @@ import {
   type ProposerOutcome,
   refersTo,
 } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import type { GossipVerdict } from '../network/index.ts'
 import { createForwarder } from './client/forwarder.ts'
 import { withVoterTime } from './client/proposal-server.ts'
@@ -18,6 +19,9 @@ import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
 import { genesisVoters } from './group-view.ts'
 import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { createVoterStore } from './voter/store.ts'
+
+/** The time limit for a read on behalf of a metered host, whose request times out after 5 s. */
+const READ_FOR_METERED_MS = 3_000
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
 export interface GroupLedgers {
@@ -92,7 +96,12 @@ export function createLedgerTable(context: LedgerContext, onValue: GroupLedgerDe
   }
   const used = (): string[] => [...ledgers.keys()].filter(group => of(group).view.isUsed)
 
-  serveNews(network, group => ledgers.get(group)?.news)
+  serveNews(network, async (group, asker) => {
+    // A metered host asks nobody else, and this host may hold no value of its group's ledger.
+    if (members.dependsOnSelf(asker) && members.isGroup(group))
+      await of(group).read(timeLimit(READ_FOR_METERED_MS, stopping.signal))
+    return ledgers.get(group)?.news
+  })
   serveAnnouncements(network, group => ledgers.get(group)?.announcements)
 
   return {

@@ -24,6 +24,8 @@ export interface LedgerMembers {
   neighbours(): readonly NodeId[]
   /** Creates a function that returns those of the neighbours that one ledger's routine poll may ask now. */
   pollFilter(): (peers: readonly NodeId[]) => NodeId[]
+  /** Whether the node is a metered host that has this one as its link to the fleet. */
+  dependsOnSelf(node: NodeId): boolean
   /** Lists the live members other than this node, optionally filtered by group. */
   alive(group?: string): readonly NodeId[]
 }
@@ -46,6 +48,7 @@ export const ledgerMembersOf = (
   takeDeltas: () => takeDeltas(directory.all()),
   neighbours: () => directory.members()?.links() ?? [],
   pollFilter: () => metered.pollFilter(),
+  dependsOnSelf: node => metered.isMeteredLink(node) && !metered.isSelfMetered(),
   alive: wanted =>
     (wanted === undefined ? directory.all() : directory.inGroup(wanted))
       .filter(({ id, status }) => status === 'alive' && id !== network.self)

@@ -34,6 +34,8 @@ export interface MeteredNetwork {
   /** A metered host subscribes to no gossip, and makes fewer routine checks. Call `reconsider` when this changes. */
   isSelfMetered(): boolean
   isMeteredLink(peer: NodeId): boolean
+  /** The always-on members that are alive, in random order. A metered host looks for a relay among them. */
+  alwaysOn(): readonly NodeId[]
   /** The metered neighbours that need a message, which is not invalid. `isNews` is false if this node ignored it. */
   recipients(topic: Topic, message: Uint8Array, isNews: boolean): readonly NodeId[]
 }
@@ -41,6 +43,7 @@ export interface MeteredNetwork {
 export const UNMETERED: MeteredNetwork = {
   isSelfMetered: () => false,
   isMeteredLink: () => false,
+  alwaysOn: () => [],
   recipients: () => [],
 }
 

@@ -13,7 +13,8 @@ export const NO_MEMBER_LIST = {
 
 /**
  * Waits a few seconds for the member list, and returns whether a permit may be requested. A permit request lists the
- * unavailable members, so without the wait a newly started daemon would wrongly list none.
+ * unavailable members, so without the wait a newly started daemon would wrongly list none, and a metered host
+ * would list those of hours ago.
  */
 export async function awaitMemberList(
   { directory, network, labels }: Pick<NodeContext, 'directory' | 'network' | 'labels'>,
@@ -27,6 +28,7 @@ export async function awaitMemberList(
     const isSoleVoter = known(labels().group)?.voters.every(voter => voter === network.self) ?? true
     return sync === 'done' || (sync === 'alone' && isSoleVoter)
   }
+  directory.members()?.refresh()
   await withDeadline(signal, RECONNECT_MS, async limit => {
     while (!isReady() && !limit.aborted) await pause(RECHECK_MS, limit)
   })

@@ -89,7 +89,12 @@ export function createNeighbourhood(init: MembershipInit, parts: NeighbourhoodPa
     if (!attached()) return overlay.lostNearby()
     // An intermittent node is not on the hash rings, so no member redials it. When cut off, it dials every known
     // address.
-    return cutOff() ? book.nodes() : []
+    if (cutOff()) return book.nodes()
+    // If half of the fleet seems lost, it may be a metered node's only neighbour that is cut off.
+    const missing = metered.isSelfMetered()
+      ? [...table.entries.values()].map(({ node }) => node).filter(overlay.isLost)
+      : []
+    return missing.length >= overlay.size ? missing : []
   }
   const cutOff = (): boolean => {
     if (!attached()) return redial.links().size === 0

@@ -34,6 +34,8 @@ const DIGEST_RATE = { perSecond: 4, burst: 16 }
  * sending them.
  */
 const FIRST_SYNC_LIMIT_MS = 30_000
+/** The time limit for a metered node's later syncs. A peer whose table is the same does not answer. */
+const REFRESH_LIMIT_MS = 4_000
 /** The number of syncs within the shortest timeout of a `silence` suspicion, while one is open. */
 const SYNCS_PER_SUSPICION = 3
 const NEVER = Number.POSITIVE_INFINITY
@@ -61,8 +63,11 @@ export interface SyncScheduler {
   /** Syncs if a suspicion from `since` is still open after a while, because gossip may have lost its refutation. */
   seekRefutation(now: Millis, since: number): void
   /** Makes a metered node sync over its metered link, at most once in a sync interval. Others ignore it. */
-  refresh(): void
-  /** Whether this node has compared its member table with a peer's since startup, and fetched the entries it lacked. */
+  refresh(now: Millis): void
+  /**
+   * Whether this node has compared its member table with a peer's since startup, and fetched the entries it lacked. On a
+   * metered node, it is false again during each later comparison.
+   */
   hasSynced(now: Millis): boolean
   drop(peer: NodeId): void
   wake(now: Millis): void
@@ -120,9 +125,6 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     if (!metered.isSelfMetered()) return NEVER
     return refreshed.at + (refreshed.isWanted ? profile.syncInterval : meteredSyncMs(table.entries.size))
   }
-  const refresh = (): void => {
-    refreshed.isWanted = true
-  }
   const sendDigests = (peer: NodeId): void => init.sendAside(peer, { type: 'digest', digests: table.digests() })
   const learned = (now: Millis, count: number): void => {
     if (now - recent.since > EAGER_SYNC_MS) {
@@ -151,7 +153,15 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   }
   const syncSoon = (now: Millis): void => {
     beginRound(now)
-    refresh()
+    refreshed.isWanted = true
+  }
+  const refreshIfDue = (now: Millis): void => {
+    if (now < refreshAt()) return
+    Object.assign(refreshed, { at: now, isWanted: false })
+    for (const peer of init.links().keys().filter(metered.isMeteredLink)) {
+      syncedAt = Math.max(syncedAt, now + REFRESH_LIMIT_MS)
+      compare(now, peer)
+    }
   }
   const compareDeferred = (): void => {
     const { peers, sources } = deferred
@@ -229,7 +239,10 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     compare,
     learned,
     syncSoon,
-    refresh,
+    refresh(now) {
+      refreshed.isWanted = true
+      refreshIfDue(now)
+    },
     seekRefutation(now, since) {
       const intervalMs = (profile.suspicionMult * profile.probeInterval) / SYNCS_PER_SUSPICION
       if (now - Math.max(since, soughtAt) < intervalMs) return
@@ -297,10 +310,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
         roundAt = now + profile.syncInterval / 2 + random.int(profile.syncInterval)
         beginRound(now)
       }
-      if (now >= refreshAt()) {
-        Object.assign(refreshed, { at: now, isWanted: false })
-        for (const peer of init.links().keys()) if (metered.isMeteredLink(peer)) compare(now, peer)
-      }
+      refreshIfDue(now)
       if (now < deferred.at) return
       if (isCalm(now) || now >= deferred.latest) compareDeferred()
       else deferred.at = now + EAGER_SYNC_MS

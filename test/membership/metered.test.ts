@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { ORIGIN } from '../../membership/coordinates/vivaldi.ts'
 import { createPollFilter, type MembershipEffect } from '../../membership/index.ts'
-import type { Address, NodeId } from '../../protocol/index.ts'
-import { type Bench, bench, healthReport, nodeNumber, record } from './support.ts'
+import { type Address, millis, type NodeId } from '../../protocol/index.ts'
+import { type Bench, bench, healthReport, nodeNumber, record, suspicion } from './support.ts'
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE
@@ -66,6 +66,37 @@ test('it syncs when it needs health reports, but no more often than other hosts 
     return sent(idle(at, 5_000), 'digest')
   })
   expect(digests).toEqual([a, a])
+})
+
+test('its member table counts as synced again only once the sync that it needs has ended', () => {
+  const at = device(a)
+  const receiveOffer = () => at.give({ type: 'frame', peer: a, frame: { type: 'offer', members: [], documents: [] } })
+  const hasSynced = () => at.machine.hasSynced(millis(at.now))
+  receiveOffer()
+  idle(at, MINUTE)
+  expect(hasSynced()).toBe(true)
+  at.give({ type: 'refresh' })
+  expect(hasSynced()).toBe(false)
+  receiveOffer()
+  expect(hasSynced()).toBe(true)
+
+  // A neighbour whose table is the same does not answer.
+  idle(at, MINUTE)
+  at.give({ type: 'refresh' })
+  idle(at, 5_000)
+  expect(hasSynced()).toBe(true)
+})
+
+test('it dials the lost hosts if its neighbour may be the one that is cut off', () => {
+  const at = device(a)
+  const dialledAfterLosing = (node: NodeId): NodeId[] => {
+    at.hear({ kind: 'suspicion', statement: suspicion(node), observer: a })
+    const effects = idle(at, 3 * MINUTE)
+    expect(at.status(node)).toBe('failed')
+    return [...new Set(of(effects, 'connect').map(({ peer }) => peer))].sort()
+  }
+  expect(dialledAfterLosing(b)).toEqual([])
+  expect(dialledAfterLosing(hosts[2])).toEqual([b, hosts[2]].sort())
 })
 
 test('it lists other devices as alive between its syncs, and syncs at the usual rate with one on its LAN', () => {

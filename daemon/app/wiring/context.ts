@@ -81,11 +81,12 @@ export async function createDaemonContext(
     directory,
     network: () => network,
     fleet: () => trust.demand().fleet,
+    random,
     log,
   })
-  const polledPeers = (): (() => NodeId[]) => {
+  const polledPeers = (): ((isUrgent?: boolean) => NodeId[]) => {
     const filter = metered.pollFilter()
-    return () => filter(directory.alivePeers())
+    return isUrgent => (isUrgent ? directory.alivePeers() : filter(directory.alivePeers()))
   }
   const network: Network = createLibp2pNetwork({
     key: dataDir.key,

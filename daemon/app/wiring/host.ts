@@ -233,6 +233,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const appPeers: AppPeers = createAppPeers({
     network: memberNetwork,
     members: directory.all,
+    refreshMembers: () => directory.members()?.refresh(),
     store,
     layers: layers.all,
     dataOwners,

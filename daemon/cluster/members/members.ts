@@ -59,6 +59,8 @@ export interface MemberReader
   firstSync(): 'done' | 'pending' | 'alone'
   /** Makes a metered host fetch the members' health reports soon. Any other host gets them by gossip. */
   refresh(): void
+  /** Asks the neighbour `peer` for a member's record. */
+  fetch(peer: NodeId, node: NodeId): void
 }
 
 /** Controls this node's own membership: publishing its state, joining and leaving. */
@@ -248,6 +250,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       if (machine.hasSynced(exactNow())) return 'done'
       return machine.links().length > 0 || exactNow() < expectsPeersUntil ? 'pending' : 'alone'
     },
+    fetch,
     refresh() {
       if (isMetered(own)) input({ type: 'refresh' })
     },

@@ -14,6 +14,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { matcherOf } from '../../../protocol/patterns/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import { encodeEvents } from '../../network/gossip/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
@@ -23,6 +24,9 @@ import type { Trust } from '../trust/index.ts'
 import { type Asker, createAsker } from './asker.ts'
 import { createReplies } from './replies.ts'
 import { ANSWERS, BATCHES, decodeBatch } from './wire.ts'
+
+/** How long and for how many queries at a time a metered host waits for an asker's record. */
+const UNKNOWN_ASKER = { waitMs: 5_000, pollMs: 100, most: 16 }
 
 export interface Queries extends Pick<Asker, 'ask'> {
   /** The Lamport clock of queries. */
@@ -40,7 +44,9 @@ export interface QueriesInit {
   readonly trust: Pick<Trust, 'demand' | 'sign'>
   readonly epoch: number
   /** Undefined while the daemon belongs to no fleet. */
-  readonly members: () => (Pick<MemberReader, 'members' | 'find' | 'knows'> & Pick<LocalMember, 'record'>) | undefined
+  readonly members: () =>
+    | (Pick<MemberReader, 'members' | 'find' | 'knows' | 'fetch'> & Pick<LocalMember, 'record'>)
+    | undefined
   readonly onQuery: (query: IncomingQuery) => void
   readonly now: () => Millis
   /** How far `now` is ahead of the wall clock. */
@@ -145,6 +151,24 @@ export function createQueries(init: QueriesInit): Queries {
     return new Uint8Array()
   })
 
+  function hear(query: Statement<Query>, from: NodeId): GossipVerdict {
+    if (!members().knows(query.body.node) || inbox.hear(now(), query, from) !== 'take') return 'ignore'
+    receiving(query)
+    return 'accept'
+  }
+
+  let waiting = 0
+  /** A metered host gets no gossip about other devices, so it fetches the record of one that asks. */
+  async function hearOnceKnown(query: Statement<Query>, from: NodeId): Promise<void> {
+    if (waiting >= UNKNOWN_ASKER.most) return
+    waiting += 1
+    members().fetch(from, query.body.node)
+    const limit = timeLimit(UNKNOWN_ASKER.waitMs, stopping.signal)
+    while (!members().knows(query.body.node) && !limit.aborted) await pause(UNKNOWN_ASKER.pollMs, limit)
+    waiting -= 1
+    if (!limit.aborted) hear(query, from)
+  }
+
   return {
     ask,
     ltime: () => inbox.ltime(),
@@ -156,9 +180,8 @@ export function createQueries(init: QueriesInit): Queries {
         } catch (error) {
           return verdictOf(error)
         }
-        if (!members().knows(query.body.node) || inbox.hear(now(), query, from) !== 'take') return 'ignore'
-        receiving(query)
-        return 'accept'
+        if (members().record().metered && !members().knows(query.body.node)) void hearOnceKnown(query, from)
+        return hear(query, from)
       },
       answer: bytes => {
         try {

@@ -9,7 +9,7 @@ import {
   secretTitle,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { timeLimit } from '../../base/time-limit.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { SecretEntry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
@@ -18,18 +18,20 @@ import { CERTIFICATE, STORE } from './wire.ts'
 const CONCURRENCY = 32
 /** The time limit for delivering a secret. Hosts that are not reached in time get it later from their peers. */
 const TIMEOUT_MS = 5_000
+/** The delays before further tries for a metered host, which asks its peers only once a day or on a new link. */
+const METERED_RETRY_MS = [5_000, 30_000, 5 * 60_000]
 /** The maximum number of hosts listed in an error message. */
 const MAX_NAMED = 5
 
 /** Sends a secret entry to every group member that may hold it. Throws unless at least one stores it on disk. */
 export async function publish(
-  { peers, holder }: { readonly peers: SecretPeers; readonly holder: Holder },
+  { peers, holder, stopping }: { readonly peers: SecretPeers; readonly holder: Holder; readonly stopping: AbortSignal },
   entry: SecretEntry,
   outer: AbortSignal,
 ): Promise<SecretDelivery[]> {
-  const signal = timeLimit(TIMEOUT_MS, outer)
+  const deadline = timeLimit(TIMEOUT_MS, outer)
 
-  async function deliver(member: MemberSnapshot): Promise<SecretDelivery['outcome']> {
+  async function deliver(member: MemberSnapshot, signal: AbortSignal): Promise<SecretDelivery['outcome']> {
     if (!capabilitiesOf(member).holdsSecrets) return 'too-old'
     if (!isReachable(member)) return 'unreachable'
     const isSelf = member.id === peers.self
@@ -39,11 +41,20 @@ export async function publish(
     return 'stored'
   }
 
+  async function deliverLater(member: MemberSnapshot): Promise<void> {
+    for (const delayMs of METERED_RETRY_MS) {
+      await pause(delayMs, stopping)
+      if (stopping.aborted || (await deliver(member, stopping).catch(() => undefined)) !== undefined) return
+    }
+  }
+
+  const missed: MemberSnapshot[] = []
   async function report(member: MemberSnapshot): Promise<SecretDelivery> {
     const host = { node: member.id, name: member.name }
     try {
-      return { ...host, outcome: await deliver(member), reason: '' }
+      return { ...host, outcome: await deliver(member, deadline), reason: '' }
     } catch (error) {
+      if (member.metered) missed.push(member)
       return { ...host, outcome: 'failed', reason: toFleetError(error).message.slice(0, LIMITS.reason) }
     }
   }
@@ -52,7 +63,10 @@ export async function publish(
   const limit = pLimit(CONCURRENCY)
   const members = peers.members(group).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
   const deliveries = await Promise.all(members.map(member => limit(report, member)))
-  if (deliveries.some(({ outcome }) => outcome === 'stored')) return deliveries
+  if (deliveries.some(({ outcome }) => outcome === 'stored')) {
+    for (const member of missed) void deliverLater(member)
+    return deliveries
+  }
   const causes = deliveries.slice(0, MAX_NAMED).map(delivery => causeOf(delivery, group))
   throw new FleetError(
     deliveries.some(({ outcome }) => outcome === 'unreachable' || outcome === 'failed') ? 'unavailable' : 'refused',

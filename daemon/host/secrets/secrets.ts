@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import {
   type Digest,
@@ -63,6 +64,8 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
   const { redact, conceal, onStored } = await openConcealed(dataDir, store, log)
 
   let isOnline = false
+  const stopping = new AbortController()
+  setMaxListeners(0, stopping.signal)
   const peers = new SecretPeers(init)
   const holder = new Holder({ store, peers, trust, audit, group, now, log, onStored })
   const catalog = new CatalogReader({ store, peers, trust, group })
@@ -89,7 +92,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     compare: (ofGroup, statement, signal) => comparer.compare(ofGroup, statement, signal),
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {
-      const deliveries = await publish({ peers, holder }, entry, signal)
+      const deliveries = await publish({ peers, holder, stopping: stopping.signal }, entry, signal)
       // Storing a secret already writes an audit entry, so write one here only if this host did not store the secret.
       if (store.get(entry.statement.id) === undefined) audit.note(auditNote(entry))
       return deliveries
@@ -100,6 +103,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     },
     linkUp: peer => sync.linkUp(peer),
     async stop() {
+      stopping.abort()
       await sync.stop()
       await store.close()
     },

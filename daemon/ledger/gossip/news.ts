@@ -37,10 +37,14 @@ interface Witnessed {
   readonly isComplete: boolean
 }
 
-export function serveNews(network: Network, newsOf: (group: string) => GroupNews | undefined): void {
+export function serveNews(
+  network: Network,
+  newsOf: (group: string, asker: NodeId) => Promise<GroupNews | undefined>,
+): void {
   NEWS.serve(
     network,
-    ([group, epoch, version]) => newsOf(group)?.signedValueAfter({ epoch, version }) ?? new Uint8Array(),
+    async ([group, epoch, version], from) =>
+      (await newsOf(group, from))?.signedValueAfter({ epoch, version }) ?? new Uint8Array(),
   )
 }
 

@@ -192,6 +192,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       direct,
       linked: () => linked.values(),
       isMetered: metered.isSelfMetered,
+      alwaysOn: metered.alwaysOn,
       addressesOf: options.addressesOf ?? (() => []),
       connect: async (peer, at) => use().connections.connect(peer, at, timeLimit(2 * LIMITS.admission)),
       request: async (peer, service, body, signal) =>

@@ -10,7 +10,7 @@ import type { RelayContext } from './components.ts'
 import { startRelayServer } from './hop.ts'
 import { createReachability, decodeReached, encodeAddresses, REACH, serveReach } from './reachability.ts'
 import { createReservations } from './reservations.ts'
-import { createRelaySearch } from './search.ts'
+import { createMeteredRelaySearch, createRelaySearch } from './search.ts'
 import { createRelaySlots } from './slots.ts'
 
 const TEND_INTERVAL_SECONDS = 3
@@ -21,6 +21,8 @@ export interface RelayingInit extends RelayContext {
   readonly linked: () => Iterable<Session>
   /** A metered host uses one relay, and rarely checks whether it still needs it. */
   readonly isMetered: () => boolean
+  /** The always-on members that are alive, in random order. */
+  readonly alwaysOn: () => readonly NodeId[]
   /** The addresses in a member's record. */
   readonly addressesOf: (peer: NodeId) => readonly Address[]
   /** Opens a link to a peer. The membership overlay later closes the link, unless a relay reservation is using it. */
@@ -75,16 +77,21 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   init.serve(REACH, serveReach(init.dialBack))
 
   const search = createRelaySearch(self)
+  const isMeteredSearchDue = createMeteredRelaySearch()
+  const connect = (relay: NodeId, ...first: readonly Address[]): void =>
+    void init
+      .connect(relay, [...first, ...addressesOf(relay)])
+      .catch(error => log.debug({ relay, reason: String(error) }, 'failed to connect to a relay'))
   const linkToRelay = (): void => {
     const peers = [...linked()].map(({ peer }) => peer)
     const isUrgent = !dialled && reservations.addresses().length === 0
-    if (isMetered() && !isUrgent) return
-    const via = search(performance.now(), { advertised: peers.flatMap(addressesOf), linked: peers, isUrgent })
-    if (via === undefined) return
-    const { relay, at } = via
-    init
-      .connect(relay, [at, ...addressesOf(relay)])
-      .catch(error => log.debug({ relay, reason: String(error) }, 'failed to connect to a relay'))
+    if (!isMetered()) {
+      const via = search(performance.now(), { advertised: peers.flatMap(addressesOf), linked: peers, isUrgent })
+      if (via !== undefined) connect(via.relay, via.at)
+    } else if (isMeteredSearchDue(performance.now(), isUrgent)) {
+      const relay = init.alwaysOn().find(node => !peers.includes(node) && !needsRelay(addressesOf(node)))
+      if (relay !== undefined) connect(relay)
+    }
   }
   const stopTending = everySeconds(TEND_INTERVAL_SECONDS, () => {
     reservations.tend()

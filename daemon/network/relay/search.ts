@@ -4,6 +4,7 @@ import { parseRelayed, type RelayedAddress } from './address.ts'
 const ROUTINE_RETRY_MS = 10 * 60_000
 /** The retry delay after a failed dial, or while this node has no relay but needs one. */
 const RETRY_MS = { first: 5_000, last: ROUTINE_RETRY_MS }
+const METERED_RETRY_MS = { first: 10_000, last: 12 * 3_600_000 }
 const MAX_REMEMBERED = 256
 
 export interface RelaySearchState {
@@ -35,5 +36,20 @@ export function createRelaySearch(self: NodeId): (now: number, state: RelaySearc
       return via
     }
     return undefined
+  }
+}
+
+/**
+ * Returns a function that says whether a metered host should now try another member as its relay. Its only neighbour
+ * may be full or refuse to relay, but each try costs a handshake.
+ */
+export function createMeteredRelaySearch(): (now: number, isUrgent: boolean) => boolean {
+  let next: { readonly at: number; readonly tries: number } | undefined
+  return (now, isUrgent) => {
+    const isDue = isUrgent && next !== undefined && now >= next.at
+    const tries = isDue ? next!.tries + 1 : 0
+    if (!isUrgent) next = undefined
+    else if (isDue || next === undefined) next = { at: now + backoffMs(METERED_RETRY_MS, tries), tries }
+    return isDue
   }
 }

@@ -97,6 +97,8 @@ export interface AppPeers {
 export interface AppPeersInit {
   readonly network: Network
   readonly members: () => readonly MemberSnapshot[]
+  /** Makes a metered host fetch the health reports, which name the holders of an image. */
+  readonly refreshMembers: () => void
   readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
   readonly layers: readonly LayerView[]
   readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
@@ -142,8 +144,10 @@ export function createAppPeers(init: AppPeersInit): AppPeers {
     () => shortened(init.networkWarnings()),
   )
   const lookUp = createManifestLookup({
-    holders: image =>
-      members().flatMap(member => (canBeAsked(member) && member.images.includes(image) ? member.id : [])),
+    holders(image) {
+      init.refreshMembers()
+      return members().flatMap(member => (canBeAsked(member) && member.images.includes(image) ? member.id : []))
+    },
     isConnected: node => network.routeTo(node) !== undefined,
     request: (node, image) => manifestBytes(node, image, new AbortController().signal),
     random,

@@ -86,8 +86,8 @@ export function createLayerMembers(
 
   return {
     async unavailable(driver, byApp, signal) {
-      const isLocal = host.localKeyOf(layer) !== undefined
-      if (!isLocal && !(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
+      if (host.localKeyOf(layer) !== undefined) directory.members()?.refresh()
+      else if (!(await awaitMemberList({ network, directory, labels }, known, signal))) return undefined
       // When this host is replaced in a surge, it keeps serving until the successor takes over, so count only the hosts
       // that are down.
       if (driver.surge !== undefined) return directory.down(labels().group)

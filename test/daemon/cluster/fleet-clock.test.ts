@@ -7,7 +7,7 @@ const TODAY = 1_800_000_000_000
 
 /** A host and its neighbours, each given by the hours that its clock is ahead. A string is a malformed answer. */
 function hostWith(own: number, peers: (number | string)[], expectsPeers = false) {
-  const world = { own, peers, elapsed: 0, requests: 0 }
+  const world = { own, peers, elapsed: 0, requests: 0, isMetered: false }
   const timeAt = (hours: number) => TODAY + world.elapsed + hours * HOUR
   const request = async (index: number) => {
     world.requests += 1
@@ -16,7 +16,7 @@ function hostWith(own: number, peers: (number | string)[], expectsPeers = false)
   }
   const clock = new FleetClock({
     network: { serve() {}, request },
-    peers: () => [...world.peers.keys()],
+    peers: isUrgent => (world.isMetered && !isUrgent ? [] : [...world.peers.keys()]),
     expectsPeers,
     log: { warn() {} },
     wall: () => timeAt(world.own),
@@ -45,6 +45,13 @@ test('a jump is followed only once a neighbour confirms it, as after a suspend',
   expect([hoursAhead(), await confirmed()]).toEqual([0, 0])
   Object.assign(world, { own: 8, peers: [8] })
   expect(await confirmed()).toBe(8)
+})
+
+test('a jump is checked over a metered link too', async () => {
+  const { world, confirmed } = hostWith(0, [0])
+  await confirmed()
+  Object.assign(world, { own: 2, isMetered: true })
+  expect(await confirmed()).toBe(0)
 })
 
 test('the time stays right while the neighbours are away, and when the clock is corrected', async () => {

@@ -69,6 +69,14 @@ test('of the messages that this host has ignored, only ledger values are passed 
   expect(metered.recipients('members', encodeGossip('document', BYTES), false)).toEqual([])
 })
 
+test('a flood of ignored ledger values is not passed on', () => {
+  const { metered } = viewOf({ class: 'cloud' }, [device('ship', { group: 'ships' })])
+  const large = signed(SIGNED_VALUE, { ...position, value: new Uint8Array(100_000) })
+  const passed = Array.from({ length: 100 }).flatMap(() => metered.recipients('rollouts', large, false))
+  expect(passed).toHaveLength(10)
+  expect(metered.recipients('rollouts', large, true)).toEqual(['id-of-ship'])
+})
+
 const IMAGE = 'a'.repeat(64) as Digest
 const WHOLE = { images: [IMAGE], whole: [IMAGE] }
 

@@ -57,6 +57,8 @@ export function ledgerPeers(policy = {}) {
     }
   }
 
+  const metered = new Set<string>()
+
   /** Starts member number `at` with `disk` as its files, and connects it to all running members. */
   async function start(at: number, disk = new Map<string, Uint8Array>()) {
     const key = keys[at]!
@@ -84,6 +86,7 @@ export function ledgerPeers(policy = {}) {
         addresses: () => [],
         neighbours: others,
         pollFilter: () => peers => peers,
+        dependsOnSelf: node => metered.has(node),
         alive: others,
         isAlive: isUp,
         isDown: node => !isUp(node),
@@ -129,5 +132,5 @@ export function ledgerPeers(policy = {}) {
     const { quorum, news, view } = groups.of('web')
     return { id: network.self, key, trust, network, groups, handovers, quorum, news, view, disk, stop }
   }
-  return { start, up, old, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
+  return { start, up, old, metered, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
 }

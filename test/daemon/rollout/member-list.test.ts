@@ -1,13 +1,14 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { createLayerMembers } from '../../../daemon/rollout/layer/members.ts'
 import { awaitMemberList } from '../../../daemon/rollout/member-list.ts'
 import { soon } from '../network/support.ts'
 
 function host(voters: string[], sync: string) {
   const state = { sync, failing: [] as object[] }
-  const directory = { members: () => ({ firstSync: () => state.sync }), notServingByApp: () => state.failing }
+  const members = { firstSync: () => state.sync, refresh: vi.fn() }
+  const directory = { members: () => members, notServingByApp: () => state.failing }
   const node = { directory, network: { self: 'self' }, labels: () => ({ group: 'web' }) } as never
-  return { state, node, known: (() => ({ voters })) as never }
+  return { state, members, node, known: (() => ({ voters })) as never }
 }
 
 test('a newly started host waits for its first membership sync before it counts failing members', async () => {
@@ -16,6 +17,12 @@ test('a newly started host waits for its first membership sync before it counts 
   const unavailable = createLayerMembers(node, ledger, undefined, 'app').unavailable({} as never, true, soon())
   Object.assign(state, { sync: 'done', failing: [{ node: 'a', zone: 'z' }] })
   expect(await unavailable).toEqual([{ node: 'a', zone: 'z' }])
+})
+
+test('a metered host fetches the health reports before it counts failing members', async () => {
+  const { state, members, node, known } = host(['a'], 'done')
+  members.refresh.mockImplementation(() => Object.assign(state, { sync: 'pending' }))
+  expect(await awaitMemberList(node, known, AbortSignal.abort())).toBe(false)
 })
 
 test.each([

@@ -48,6 +48,8 @@ let hub: MemoryHub
 let of: TestFleet
 let peers: Peer[]
 let listed: MemberSnapshot[]
+let isMetered: boolean
+const fetchMember = vi.fn()
 
 const view = (network: Network, name: string): MemberSnapshot =>
   memberView(name, { id: network.self, addresses: network.addresses(), zone: `z-${name}`, group: 'g', tags: { name } })
@@ -65,8 +67,10 @@ async function peer(name: string): Promise<Peer> {
       members: () => listed,
       find: (node: NodeId) => listed.find(({ id }) => id === node),
       knows: (node: NodeId) => listed.some(({ id }) => id === node),
+      fetch: fetchMember,
       record: () => ({
         ...view(network, name),
+        metered: isMetered,
         addresses: [],
         features: [],
         replaces: undefined,
@@ -100,6 +104,7 @@ beforeEach(async () => {
   hub = createMemoryHub()
   of = fleet()
   listed = []
+  isMetered = false
   peers = [await peer('a'), await peer('b'), await peer('c')]
   const [a, b, c] = peers as [Peer, Peer, Peer]
   await a.network.connect(b.network.self, b.network.addresses(), soon())
@@ -143,6 +148,16 @@ const signedQuery = (key: KeyPair, node: NodeId, change: Partial<Query> = {}, cl
       [key],
     ).bytes,
   )
+
+test('a metered host fetches the record of an unknown asker, and then takes its query', async () => {
+  const [a, b] = peers as [Peer, Peer]
+  const [asker] = listed.splice(0, 1)
+  isMetered = true
+  expect(b.hear(signedQuery(a.key, a.network.self))).toBe('ignore')
+  expect([fetchMember.mock.calls, b.incoming]).toEqual([[[a.network.self, a.network.self]], []])
+  listed.push(asker)
+  await expect.poll(() => b.incoming).toHaveLength(1)
+})
 
 test('collects acks and responses, and rejects a second response from the same node', async () => {
   const [a, b, c] = peers as [Peer, Peer, Peer]

@@ -80,6 +80,10 @@ export class Site {
     host.secrets.start()
   }
 
+  meter({ id }: Host): void {
+    this.members.set(id, { ...this.members.get(id)!, metered: true })
+  }
+
   async stop(host: Host): Promise<void> {
     await host.secrets.stop()
     await host.network.stop()

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Session } from '../../../../daemon/network/admission/sessions.ts'
 import { relayedAddress } from '../../../../daemon/network/relay/address.ts'
 import { createReservations } from '../../../../daemon/network/relay/reservations.ts'
-import { createRelaySearch } from '../../../../daemon/network/relay/search.ts'
+import { createMeteredRelaySearch, createRelaySearch } from '../../../../daemon/network/relay/search.ts'
 import { createRelaySlots, RESERVATION_TTL_MS } from '../../../../daemon/network/relay/slots.ts'
 import { type Address, generateKeyPair, type NodeId, nodeIdOf } from '../../../../protocol/index.ts'
 import { quiet } from '../support.ts'
@@ -112,6 +112,16 @@ describe('relay discovery', () => {
     const search = createRelaySearch(self)
     const times = [0, 4_000, 5_000, 14_000, 15_000]
     expect(times.filter(now => search(now, state)?.relay === relay)).toEqual([0, 5_000, 15_000])
+  })
+
+  test('a metered host without a relay tries another host, ever more rarely', () => {
+    const isDue = createMeteredRelaySearch()
+    const triesIn = (from: number, seconds: number) =>
+      Array.from({ length: seconds }, (_, second) => from + second).filter(second => isDue(1_000 * second, true))
+    expect(triesIn(0, 80)).toEqual([10, 30, 70])
+    expect(triesIn(80, 86_400).length).toBeLessThan(12)
+    expect(isDue(90_000_000, false)).toBe(false)
+    expect(triesIn(90_001, 20)).toEqual([90_011])
   })
 
   test('waits before redialling a relay, unless this node is unreachable without it', () => {

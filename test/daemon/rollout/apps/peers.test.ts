@@ -1,6 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { createAppPeers } from '../../../../daemon/rollout/apps/index.ts'
-import { encode, FleetError } from '../../../../protocol/index.ts'
+import { encode, FleetError, seededRandom } from '../../../../protocol/index.ts'
 import { NODES } from '../../../rollout/ledger/fixtures.ts'
 
 const [self, peer] = NODES
@@ -28,4 +28,12 @@ test('retries a preflight request only once', async () => {
 
 test('does not retry a preflight request that the peer rejects', async () => {
   await expect(preflightAfter(new FleetError('corrupt', 'invalid message'))).rejects.toMatchObject({ code: 'corrupt' })
+})
+
+test('a metered host fetches the health reports when it looks for a manifest', async () => {
+  const refreshMembers = vi.fn()
+  const init = { network: { self, serve() {} }, store: { image() {} }, members: () => [], random: seededRandom(1) }
+  const peers = createAppPeers({ ...init, refreshMembers } as never)
+  expect(await peers.manifest('a'.repeat(64) as never, new AbortController().signal)).toBeUndefined()
+  expect(refreshMembers).toHaveBeenCalledOnce()
 })

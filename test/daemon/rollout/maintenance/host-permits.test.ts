@@ -29,7 +29,7 @@ function hostWithEarlierPermit(purpose: object, lostFile?: string) {
   const context = {
     network: { self: node },
     labels: () => ({ group: 'web' }),
-    directory: { members: () => ({ firstSync: () => 'done' }), notServingByApp: () => [] },
+    directory: { members: () => ({ firstSync: () => 'done', refresh() {} }), notServingByApp: () => [] },
     dataDir: { readFile: nothing, writeDurably: nothing, damage: { hasLost: (file: string) => file === lostFile } },
     audit: { note: nothing },
     now: () => NOW,
