@@ -35,7 +35,7 @@ test('an upgraded host takes part in rollouts while the other voters still run f
     return hosts.at(-1)!
   }
   const explains = (reason: RegExp) =>
-    expect.poll(async () => (await old.json('rollout', 'explain', 'n2')).reason, { timeout: 30_000 }).toMatch(reason)
+    expect.poll(async () => (await old.json('rollout', 'explain', 'n2')).reason).toMatch(reason)
 
   await old.json(...rolloutOf('v2', '--select', 'place=0'))
   const upgraded = await upgrade()

@@ -26,7 +26,7 @@ test('a non-voting 0.1 member can start, pause and undo a rollout, and be draine
   expect(await old.json('rollout', 'pause')).toMatchObject({ phase: 'paused' })
   await old.json('rollout', 'undo')
   await membersThat(old, 2, serves('v1'))
-  await expect.poll(() => old.json('rollout', 'status'), { timeout: 30_000 }).toMatchObject({ phase: 'rolled-back' })
+  await expect.poll(() => old.json('rollout', 'status')).toMatchObject({ phase: 'rolled-back' })
   await old.json('node', 'drain', 'n1', '--reason', 'new disk')
   expect(await old.json<LedgerView>('ledger', 'show', 'web')).toMatchObject({
     voters: [{ name: 'n0' }],

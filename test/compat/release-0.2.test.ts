@@ -198,12 +198,12 @@ test('a current daemon joins with a 0.2 invite and runs the app, but cannot join
   const join = (name: string, token: string) => box.start({ name, group: 'web', join: [token] })
   const late = await join('late', invites.open)
   await membersThat(oldCtl(other), 3, runs('1'))
-  await expect.poll(() => startsOn(late), { timeout: 30_000 }).toEqual([`1 ${SECRET}`])
+  await expect.poll(() => startsOn(late)).toEqual([`1 ${SECRET}`])
   const refusal = await join('intruder', invites.revoked).then(
     daemon => daemon.log,
     error => () => String(error),
   )
-  await expect.poll(refusal, { timeout: 30_000 }).toMatch(/revoked/)
+  await expect.poll(refusal).toMatch(/revoked/)
 })
 
 /** Exports the policy with `ctl`, merges `changes` into it and applies the result with the same fleetctl. */
@@ -236,7 +236,7 @@ test("an upgraded host warns when fleetctl 0.1 drops the policy's deployer keys 
     async () => (await getJson<PolicyView>(other, '/v1/policy')).policy.version === version,
   )
   expect(await applyPolicy(operator(V0_1.fleetctl, box, other), { pushes: 'members' })).toMatchObject({ code: 0 })
-  await expect.poll(upgraded.log, { timeout: 30_000 }).toMatch(`policy ${version + 1} leaves out all deployers`)
+  await expect.poll(upgraded.log).toMatch(`policy ${version + 1} leaves out all deployers`)
 })
 
 test('after a downgrade, 0.2 opens the data directory and restarts the release with its secret', async () => {

@@ -96,15 +96,15 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
 
   test('the three commands serve the page over HTTPS, from the database', async () => {
     expect(fleet.hosts[0].attempt('sh', '-c', 'command -v node podman docker fleetd').output).toBe('')
-    let output = ''
+    let stdout = ''
     for (const command of COMMANDS) {
       const began = performance.now()
-      output = await type(command)
-      console.log(`$ ${command}   (${((performance.now() - began) / 1000).toFixed(1)} s)\n${output}`)
+      // Standard error has lines of progress only if a step was slow.
+      const stderr = await type(`{ ${command}\n} >stdout`)
+      stdout = await type('cat stdout')
+      console.log(`$ ${command}   (${((performance.now() - began) / 1000).toFixed(1)} s)\n${stdout}${stderr}`)
     }
-    // Standard error follows standard output here. It has lines of progress only if a step was slow.
-    const said = output.replaceAll(/^[a-z ]+: [\d.]+ (B|[KMG]iB)\b.*\n/gm, '')
-    expect(said).toMatch(/\nhttps:\/\/news\.internal\n(warning: news-db has data and no snapshots.*\n)?$/)
+    expect(stdout).toMatch(/\nhttps:\/\/news\.internal\n$/)
     await type(`fleetctl run ingress -- sh -c 'cat $FLEET_INGRESS/root.crt' >root.crt`)
     expect([visit(), visit()]).toEqual(['1\n', '2\n'])
   })
@@ -121,7 +121,7 @@ describe.skipIf(lacks(...NEEDS))('from a bare host to HTTPS with a database', { 
     for (const command of ['restore news-db', 'import news-db db.tar']) {
       host.attempt('rmdir', `${data}/shared`)
       await type(`fleetctl data ${command}`)
-      await expect.poll(visit, { timeout: 30_000 }).toMatch(/^\d/)
+      await expect.poll(visit).toMatch(/^\d/)
       expect([visit(), modeOfShared()]).toEqual(['4\n', '2775'])
     }
   })

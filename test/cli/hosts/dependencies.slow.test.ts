@@ -71,7 +71,7 @@ describe.skipIf(lacks('dpkg', 'apt-get', 'python3'))('host add, with a package t
     const host = await hostLackingDependency()
     const holder = await host.hold(lock)
     const adding = host.add(host.deb)
-    await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
+    await expect.poll(host.refusals).toBeGreaterThan(1)
     holder.kill()
     const { code, stdout, stderr } = await adding
     expect([code, host.packages()], stderr).toEqual([0, BOTH])

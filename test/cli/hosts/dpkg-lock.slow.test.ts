@@ -17,7 +17,7 @@ describe.skipIf(lacks('dpkg', 'python3'))('dpkg lock held by another process', (
       const host = await lockedHost(lock)
       const adding = host.add(host.deb)
       // fleetctl identifies the lock holder after dpkg first fails, so keep the holder alive until the second failure.
-      await expect.poll(host.refusals, { timeout: 20_000 }).toBeGreaterThan(1)
+      await expect.poll(host.refusals).toBeGreaterThan(1)
       host.holder.kill()
       const { code, stdout, stderr } = await adding
       expect([code, host.packages()], stderr).toEqual([0, ['fleetd 1.0.0 installed']])

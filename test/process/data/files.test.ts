@@ -138,6 +138,6 @@ describe.skipIf(lacks('root', 'restic', 'setfacl', 'setfattr'))('restores and ta
     expectExit(refused, 5)
     expect(refused.stderr).toContain('add --allow-data-loss')
     await succeeds(host, 'data', 'delete', 'files', '--all', '--allow-data-loss')
-    await expect.poll(() => readdirSync(join(host.dir, 'snapshots')), { timeout: 10_000 }).toEqual([])
+    await expect.poll(() => readdirSync(join(host.dir, 'snapshots'))).toEqual([])
   })
 })

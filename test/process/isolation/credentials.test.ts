@@ -61,7 +61,7 @@ describe.skipIf(lacks('root'))("credentials among an app's source files", () => 
     const result = await deploy(host, directory, { name: 'shop', include, run: { command: LIST_FILES } })
     expectExit(result, 0)
     await expect
-      .poll(() => filesSeenBy('shop'), { timeout: 10_000 })
+      .poll(() => filesSeenBy('shop'))
       .toEqual(['.gitignore', 'api/.env.example', 'dist/main.js', 'dist/salt', 'jwt.pem', 'web/.env'])
     expect(lineWith(result.stderr, 'private key')).toContain(
       '"ci.key", "deployer.pem", "dist/backup", "operator.key": left out',
