@@ -87,6 +87,14 @@ const MEMBERSHIP: readonly Comparison[] = [
     ...withSerf(50, 'full membership after the last start'),
   },
   {
+    title: 'Traffic of an idle device',
+    sentence: 'It has one app, is behind NAT, and runs with `--metered`.',
+    ours: figure('metered', 'fleetd: idle traffic'),
+    peer: 'fleetd 0.3',
+    theirs: figure('metered', 'b574fc8: idle traffic'),
+    command: 'metered',
+  },
+  {
     title: 'Memory',
     sentence: 'This is the resident size of an idle daemon in a fleet of 50.',
     ...withSerf(50, 'resident memory, mean'),
