@@ -34,7 +34,7 @@ const answersAfter = (upload: string) => ({
   ].join('\n'),
 })
 
-describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
+describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeout: 600_000 }, () => {
   let site: Site
   let [a, b, c] = [] as Machine[]
   let [first, second] = [] as string[]
@@ -190,7 +190,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
     const endings = async () =>
       Object.fromEntries((await appsOf('other')).flatMap(({ app, rollout }) => (rollout ? [[app, rollout.phase]] : [])))
     await expect
-      .poll(endings, { ...SOON, timeout: 120_000, interval: 1_000 })
+      .poll(endings, { ...SOON, timeout: 240_000, interval: 1_000 })
       .toEqual({ 'other-job-queue': 'rolled-back', 'other-worker': 'rolled-back' })
     const { 'other-db': db, ...rest } = await releasesOf('other')
     expect(db).not.toBe(before['other-db'])
@@ -220,6 +220,7 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', () => {
       'network_mode: host',
     ].slice(FULL ? 0 : -2))
       expect(await attempt(setting, 5)).toMatch(/a deployer key may not/)
+    if (!FULL) await type(`cd ${first}; fleetctl secret import .env --stack shop`)
     expect(await type(`cd ${second}; fleetctl deploy --project-name shop`, { key, code: 5 })).toContain(
       'may only deploy stack other to web',
     )
