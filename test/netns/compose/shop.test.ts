@@ -222,7 +222,8 @@ describe.skipIf(lacks(...NEEDS))('a Compose project with six services', { timeou
       expect(await attempt(setting, 5)).toMatch(/a deployer key may not/)
     if (!FULL) await type(`cd ${first}; fleetctl secret import .env --stack shop`)
     expect(await type(`cd ${second}; fleetctl deploy --project-name shop`, { key, code: 5 })).toContain(
-      'may only deploy stack other to web',
+      // If the stack is new, the deploy is already refused when it sets the first secret.
+      FULL ? 'may only deploy stack other to web' : 'neither an operator nor a deployer of stack shop',
     )
 
     await attempt('environment: { STEP: "2" }', 0)
