@@ -23,11 +23,10 @@ test('concurrent tasks share one time slice per event loop iteration', async () 
 
 test('defers a burst of work to later event loop iterations, in order', async () => {
   const done: (number | string)[] = []
-  const busy = (at: number) => () => {
-    for (const until = performance.now() + 9; performance.now() < until;);
-    return done.push(at)
-  }
-  const results = [0, 1, 2].map(at => inTurn(busy(at)))
+  // End the current time slice, and let each piece of work take 9 ms.
+  await new Promise(setImmediate)
+  vi.spyOn(performance, 'now').mockImplementation(() => 9 * done.length)
+  const results = [0, 1, 2].map(at => inTurn(() => done.push(at)))
   done.push('returned')
   await Promise.all(results)
   expect(done).toEqual([0, 'returned', 1, 2])

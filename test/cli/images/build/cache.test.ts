@@ -156,15 +156,16 @@ describe('the search for keys', () => {
   }
 
   test('does not read unchanged files again', async () => {
-    const { scan } = scanLab('')
+    // The counter includes the test runner's own reads, so the files have to be much larger than those.
+    const { scan } = scanLab('for n in $(seq 120); do seq 1000 > f$n; done')
     const readBytes = async () => {
       const total = () => Number(/rchar: (\d+)/.exec(readFileSync('/proc/thread-self/io', 'utf8'))![1])
       const before = total()
       await scan()
       return total() - before
     }
-    expect(await readBytes()).toBeGreaterThan(9_000)
-    expect(await readBytes()).toBeLessThan(3_000)
+    expect(await readBytes()).toBeGreaterThan(450_000)
+    expect(await readBytes()).toBeLessThan(100_000)
   })
 
   test('finds credentials in a file that changed or left node_modules, and warns at every build', async () => {

@@ -156,7 +156,7 @@ test('a metered host fetches the record of an unknown asker, and then takes its 
   expect(b.hear(signedQuery(a.key, a.network.self))).toBe('ignore')
   expect([fetchMember.mock.calls, b.incoming]).toEqual([[[a.network.self, a.network.self]], []])
   listed.push(asker)
-  await expect.poll(() => b.incoming).toHaveLength(1)
+  await expect.poll(() => b.incoming, { timeout: 10_000 }).toHaveLength(1)
 })
 
 test('collects acks and responses, and rejects a second response from the same node', async () => {

@@ -1,9 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { speedUpTime } from '../../../support/fast-time.ts'
 import { holds, never, Site } from './support.ts'
 
 test('a secret that did not reach a metered host is sent again', async () => {
-  speedUpTime()
   const site = new Site()
   onTestFinished(() => site.close())
   const [outsider, server, device] = [await site.add('a', 'db'), await site.add('b', 'web'), await site.add('c', 'web')]
@@ -20,5 +18,5 @@ test('a secret that did not reach a metered host is sent again', async () => {
   expect(deliveries.map(({ outcome }) => outcome)).toEqual(['stored', 'failed'])
   expect([await holds(server, 'new-value'), await holds(device, 'new-value')]).toEqual([true, false])
   slowLink.mockRestore()
-  await expect.poll(() => holds(device, 'new-value'), { timeout: 60_000 }).toBe(true)
+  await expect.poll(() => holds(device, 'new-value'), { timeout: 25_000 }).toBe(true)
 })

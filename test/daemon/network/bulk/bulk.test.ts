@@ -16,7 +16,6 @@ import { type Channel, createLibp2pNetwork, type Network } from '../../../../dae
 import { unpooledMemory } from '../../../../daemon/network/streams/frame-memory.ts'
 import type { Frames } from '../../../../daemon/network/streams/frames.ts'
 import { type Address, FleetError, generateKeyPair, nodeIdOf } from '../../../../protocol/index.ts'
-import { speedUpTime } from '../../../support/fast-time.ts'
 import { freePort } from '../../../support/ports.ts'
 import { eventually } from '../../../support/wait.ts'
 import { admissionOf, bytes, quiet, recorder, soon, text } from '../support.ts'
@@ -345,7 +344,6 @@ describe('bulk channels between nodes', () => {
   })
 
   test('extends the TLS handshake timeout when the preceding libp2p exchange was slow', async () => {
-    speedUpTime()
     const port = await freePort()
     const delays = { libp2p: 0, tls: 0 }
     const middle = await listening(
