@@ -27,8 +27,8 @@ const START = `
   echo 'host all all samenet trust' >> "$PGDATA.new/pg_hba.conf"
   mv "$PGDATA.new" "$PGDATA"
 }
-# The hosts share their process ids, so a lock file from another host's snapshot may name a process that still exists.
-grep -sqxF "$PGDATA" "$PGDATA/postmaster.pid" || rm -f "$PGDATA/postmaster.pid"
+# The hosts share their process ids, so a snapshot's lock file may name a zombie that a frozen daemon has not reaped.
+if grep -sq '^State:.Z' "/proc/$(head -n 1 "$PGDATA/postmaster.pid" 2>/dev/null)/status"; then rm "$PGDATA/postmaster.pid"; fi
 exec postgres -k '' -h "$FLEET_ADDRESS" -c max_wal_size=32MB`
 
 /** Returns a function that deploys PostgreSQL to group web. */
